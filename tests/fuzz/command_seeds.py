@@ -7,11 +7,11 @@ chooses other sizes. Requests are inline, since a mutation of an array mostly br
 import struct
 
 from tenure._api.codec_python import pack
-from tenure._api.covers import Cover, turn_name
+from tenure._api.cross_group.turn_ranges import TurnRanges, turn_name
 from tenure._dev.redis_driver import RedisDriver
 from tenure._redis import codec
 from tenure._store import deduplication, locks, transaction
-from tenure._wire import spans
+from tenure._wire import two_phase_commit
 
 HEADER = bytes(10)
 
@@ -145,7 +145,7 @@ def restores() -> dict[str, list[bytes]]:
 
 def own_clients() -> dict[str, list[bytes]]:
     write = transaction.encode(0, 0, {b"k": False}, [(b"a", b"c", 0)], {b"k": (b"v", 100), b"j": None})
-    footprint = transaction.encode(0, 0, {}, [], {})
+    read_set = transaction.encode(0, 0, {}, [], {})
     numbered = array(b"TENURE.CALL", deduplication.encode(7, 1, 1, codec.encode([b"INCR", b"n"])))
     take, renew, release = (locks.encode(kind, b"name", 5, 100, 0, b"note") for kind in (1, 2, 3))
     announce, extend, withdraw = (locks.encode(kind, b"\0key:k", 5, 100, 0, b"note", b"v") for kind in (1, 2, 3))
@@ -153,17 +153,27 @@ def own_clients() -> dict[str, list[bytes]]:
     first, second = (b"\0semaphore:s\0001:%d" % holder for holder in (5, 6))
     permits = [locks.encode(1, name, holder, 100, 0, b"note\n", b"\1") for name, holder in ((first, 5), (second, 6))]
     renew_many = locks.encode(locks.RENEW_MANY, b"", 0, 200, 0, b"", pack(b"\0key:k", 5, first, 5, second, 6))
-    cover = Cover(0, (b"j", b"k", b"m")).encode()
+    cover = TurnRanges(0, (b"j", b"k", b"m")).encode()
     turn = locks.encode(locks.ACQUIRE, turn_name(b"k"), 5, 100, 0, cover)
     in_turn = transaction.encode(0, 0, {}, [], {b"j": (b"w", 0)}, [(turn_name(b"k"), 1, 5)])
     one, two = bytes(16), b"2" * 16
     part = transaction.encode(0, 0, {b"k": False}, [], {b"k": (b"v", 100), b"j": None})
-    prepare = array(b"TENURE.CALL", spans.encode(spans.PREPARE, one, 1, 0, 1000, tail=part))
+    prepare = array(b"TENURE.CALL", two_phase_commit.encode(two_phase_commit.PREPARE, one, 1, 0, 1000, tail=part))
     steps = {
-        "finish": [spans.LIST_REQUEST, spans.encode(spans.FINISH, one, 1)],
-        "abort": [spans.encode(spans.RESOLVE, one, 0), spans.encode(spans.FINISH, one, 0), spans.PROBE_REQUEST],
-        "decide": [spans.encode(spans.CHECK, one, tail=fenced), spans.encode_decide(one, 0, [1], b"")],
-        "forget": [spans.encode_decide(two, 0, [1, 2], in_turn.replace(b"j", b"i")), spans.encode_forget([one, two])],
+        "finish": [two_phase_commit.LIST_REQUEST, two_phase_commit.encode(two_phase_commit.FINISH, one, 1)],
+        "abort": [
+            two_phase_commit.encode(two_phase_commit.RESOLVE, one, 0),
+            two_phase_commit.encode(two_phase_commit.FINISH, one, 0),
+            two_phase_commit.PROBE_REQUEST,
+        ],
+        "decide": [
+            two_phase_commit.encode(two_phase_commit.CHECK, one, tail=fenced),
+            two_phase_commit.encode_decide(one, 0, [1], b""),
+        ],
+        "forget": [
+            two_phase_commit.encode_decide(two, 0, [1, 2], in_turn.replace(b"j", b"i")),
+            two_phase_commit.encode_forget([one, two]),
+        ],
     }
     return {
         **{
@@ -186,9 +196,9 @@ def own_clients() -> dict[str, list[bytes]]:
         "look": [
             array(b"TENURE.CALL", write),
             *inline("DEL a; RPUSH l e"),
-            array(b"TENURE.LOOK", footprint, b"a", b"l"),
+            array(b"TENURE.LOOK", read_set, b"a", b"l"),
         ],
-        "transaction": [array(b"TENURE.CALL", write), array(b"TENURE.READ", footprint, b"a", b"", b"+", b"9")],
+        "transaction": [array(b"TENURE.CALL", write), array(b"TENURE.READ", read_set, b"a", b"", b"+", b"9")],
         "repetition": [numbered, numbered, *inline("+ 1 COLLECT; + 999999 COLLECT")],
         "locks": [
             array(b"TENURE.TAKE", take),

@@ -1,8 +1,8 @@
 """Seeds for the `waiting` target, in the format of `_dev/fuzz/waiting.pyx`. In each, some request has to wait."""
 
-from tenure._api.covers import Cover, range_of_key, turn_name
+from tenure._api.cross_group.turn_ranges import TurnRanges, range_of_key, turn_name
 from tenure._store import locks, transaction
-from tenure._wire import spans
+from tenure._wire import two_phase_commit
 
 REQUEST, SET, MGET, PUSH, POP, FLUSH, TIME, GIVE_UP = range(8)
 IN_LANE, NUMBERED, NEVER_WAITS, RETRY = 8, 32, 64, 128
@@ -19,7 +19,7 @@ def command(step: int, first: bytes, second: bytes = b"i") -> bytes:
 
 
 def turn(key: bytes, kind: bytes = b"\0") -> bytes:
-    note = Cover(0).extended([range_of_key(key)]).encode()[:-1] + kind
+    note = TurnRanges(0).extended([range_of_key(key)]).encode()[:-1] + kind
     return request(locks.encode(locks.ACQUIRE, turn_name(key), 5, 250, 0, note))
 
 
@@ -32,11 +32,15 @@ def write(key: bytes, reads: dict[bytes, bool], proofs=()) -> bytes:
 
 
 def prepare(key: bytes) -> bytes:
-    return request(spans.encode(spans.PREPARE, key * spans.ID_BYTES, 1, 0, 100, tail=write(key, {})))
+    return request(
+        two_phase_commit.encode(
+            two_phase_commit.PREPARE, key * two_phase_commit.ID_BYTES, 1, 0, 100, tail=write(key, {})
+        )
+    )
 
 
 def finish(key: bytes) -> bytes:
-    return request(spans.encode(spans.FINISH, key * spans.ID_BYTES, 1))
+    return request(two_phase_commit.encode(two_phase_commit.FINISH, key * two_phase_commit.ID_BYTES, 1))
 
 
 def seeds() -> dict[str, bytes]:

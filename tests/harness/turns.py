@@ -5,7 +5,7 @@ import time
 
 from tests.harness.waiting import HANG_S, wait_until
 
-from tenure._api.covers import TURN_PREFIX, range_of_key
+from tenure._api.cross_group.turn_ranges import TURN_PREFIX, range_of_key
 from tenure._api.turns import LONGEST_S, Reads, Turn
 
 KEY = b"{t}/hot"

@@ -20,7 +20,7 @@ from tenure._docstrings import REFERENCE
 PAGES = "".join(page.read_text() for page in sorted(ROOT.glob("docs/reference/*.md")))
 MODULES = ["tenure", *re.findall(r"^::: (tenure\.(?!open|connect|feed_of|get_include)[a-z_.]*)$", PAGES, re.MULTILINE)]
 RETURNED = [
-    "tenure._api.routed_transactions:RoutedTransaction",
+    "tenure._api.cross_group.routed_transactions:RoutedTransaction",
     "tenure._memory.store:MemoryStore",
     "tenure._remote.connected:AsyncConnected",
     "tenure._remote.connected:Connected",

@@ -31,9 +31,9 @@ cdef bint parse_block_timeout(Call* c, Key argument, int64_t* timeout_ms) noexce
 
 
 cdef inline const Waiter* retried_waiter(const Call* c) noexcept nogil:
-    if c.store == NULL or c.ticket == 0:
+    if c.store == NULL or c.waiter_id == 0:
         return NULL
-    return blocked_find_retrying(&c.store.head.blocked, c.ticket)
+    return blocked_find_retrying(&c.store.head.blocked, c.waiter_id)
 
 
 cdef bint block_on_keys(
@@ -43,13 +43,13 @@ cdef bint block_on_keys(
     if c.store == NULL:
         c.undecided = True
         return True
-    if c.ticket == 0 or (waited != NULL and c.store.head.blocked.timed_out):
+    if c.waiter_id == 0 or (waited != NULL and c.store.head.blocked.timed_out):
         return False
     if waited != NULL:
         until_ms = waited.deadline_ms
     elif timeout_ms and timeout_ms < INT64_MAX - c.now_ms - 1:
         until_ms = c.now_ms + timeout_ms + 1        # the current millisecond is already partly over
-    c.blocked = blocked_add(&c.store.head.blocked, c.ticket, until_ms, wake_on_delete, c.database, keys, count, note) != NULL
+    c.blocked = blocked_add(&c.store.head.blocked, c.waiter_id, until_ms, wake_on_delete, c.database, keys, count, note) != NULL
     c.store_full = not c.blocked
     return True
 

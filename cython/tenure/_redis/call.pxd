@@ -81,7 +81,7 @@ cdef struct Call:
     bint has_claimed_key        # the reason for `undecided` is a claim on a key that the command names
     bint store_full             # the store is full, or the value is too large: the call's changes must be undone
     bint out_of_memory          # the reply did not fit into memory, or exceeds MAX_REPLY_BYTES
-    uint64_t ticket             # identifies a call that may block; 0 if it must not block
+    uint64_t waiter_id             # identifies a call that may block; 0 if it must not block
     bint blocked                # the call has blocked, and has not replied
     ReadLog* read_log           # records the keys that the call finds; null if accesses are not recorded
     uint32_t hits               # keyspace hits of a read; a write's hits are counted in the store

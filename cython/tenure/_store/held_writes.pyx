@@ -172,15 +172,15 @@ cdef int64_t end_of_wait_for_effects(const Store* s, const Root* before, uint64_
 
 # ------------------------------------------------------------------------------------------------------------- waiting
 
-cdef uint64_t lane_of_request(uint64_t ticket, const char* request, uint32_t size) noexcept nogil:
+cdef uint64_t lane_of_request(uint64_t waiter_id, const char* request, uint32_t size) noexcept nogil:
     """Identify the connection whose order a request must keep; 0 if it has none.
 
-    The ticket has the lane of a connection to this member. A forwarded request has its lane in its number.
+    The waiter id has the lane of a connection to this member. A forwarded request has its lane in its number.
     """
     cdef uint64_t session, number, mask = (1 << LANE_BITS) - 1
     cdef Reader r
-    if has_lane(ticket):
-        return 1 + (ticket & mask)
+    if has_lane(waiter_id):
+        return 1 + (waiter_id & mask)
     if size <= DEDUP_HEADER_BYTES or request[0] != LANGUAGE_DEDUPLICATED:
         return 0
     memcpy(&session, request + 1, sizeof(session))
@@ -189,17 +189,17 @@ cdef uint64_t lane_of_request(uint64_t ticket, const char* request, uint32_t siz
     return <uint64_t>1 << 63 | (session ^ (number & mask)) if has_lane(number) else 0
 
 
-cdef inline bint is_behind_in_lane(const Store* s, uint64_t ticket, uint64_t lane) noexcept nogil:
+cdef inline bint is_behind_in_lane(const Store* s, uint64_t waiter_id, uint64_t lane) noexcept nogil:
     cdef const Waiter* first = blocked_first_in_lane(&s.head.blocked, lane) if lane else NULL
-    return first != NULL and first.ticket < ticket
+    return first != NULL and first.waiter_id < waiter_id
 
 
-cdef Wait resume_turn_wait(Store* s, uint64_t ticket, const char* request, uint32_t size) noexcept nogil:
+cdef Wait resume_turn_wait(Store* s, uint64_t waiter_id, const char* request, uint32_t size) noexcept nogil:
     """Return the note of a request that has waited, or the rank and the lane that a request gets on arrival."""
-    cdef const Waiter* waited = blocked_find_retrying(&s.head.blocked, ticket)
+    cdef const Waiter* waited = blocked_find_retrying(&s.head.blocked, waiter_id)
     cdef Wait wait
     if waited == NULL:
-        return Wait(s.versions.head.version, lane_of_request(ticket, request, size), 0)
+        return Wait(s.versions.head.version, lane_of_request(waiter_id, request, size), 0)
     if not waited.is_held:
         return Wait(0, 0, 0)                # a BLPOP that was woken keeps its position, and waits for no turn
     memcpy(&wait, waited.note.bytes, sizeof(wait))
@@ -216,10 +216,10 @@ cdef void overrule_turns_if_crowded(Store* s) noexcept nogil:
         blocked_signal_key(blocked, INTERNAL_DATABASE, TURN_WAIT_KEY)
 
 
-cdef int hold_request(Store* s, uint64_t ticket, int64_t until_ms, const Key* keys, uint32_t count) noexcept nogil:
+cdef int hold_request(Store* s, uint64_t waiter_id, int64_t until_ms, const Key* keys, uint32_t count) noexcept nogil:
     """Make the current request wait for `keys`, or without any for the earlier requests of its lane."""
     cdef Key note = Key(<const char*>&s.attempt.wait, sizeof(Wait))
-    cdef Waiter* waiter = blocked_add(&s.head.blocked, ticket, until_ms, True, INTERNAL_DATABASE, keys, count, note)
+    cdef Waiter* waiter = blocked_add(&s.head.blocked, waiter_id, until_ms, True, INTERNAL_DATABASE, keys, count, note)
     if waiter == NULL:
         return EVALUATION_NO_MEMORY
     blocked_hold(&s.head.blocked, waiter, s.attempt.wait.lane)
@@ -262,7 +262,7 @@ cdef bint has_met_claim(Store* s) noexcept nogil:
     return s.attempt.has_met_claim
 
 
-cdef int wait_for_claim(Store* s, uint64_t ticket, int code, Vec[char]* answer) noexcept nogil:
+cdef int wait_for_claim(Store* s, uint64_t waiter_id, int code, Vec[char]* answer) noexcept nogil:
     """Undo the current request, whose evaluation has returned `code`, and make it wait or refuse it."""
     cdef Wait* wait = &s.attempt.wait
     cdef Key id = Key(&s.attempt.claim.id[0], TRANSACTION_ID_BYTES)
@@ -274,7 +274,7 @@ cdef int wait_for_claim(Store* s, uint64_t ticket, int code, Vec[char]* answer) 
     if code == EVALUATION_PAUSED:
         dispatch_resume(s, answer, True)
     elif code == EVALUATION_BLOCKED:
-        blocked_remove(&s.head.blocked, ticket)
+        blocked_remove(&s.head.blocked, waiter_id)
     undo_attempt(s, answer)
     if not s.attempt.is_resent and (s.attempt.policy == CLAIM_NEVER_WAITS or (s.attempt.policy == CLAIM_REFUSES and is_stuck)):
         return refuse_instead_of_waiting(answer)
@@ -282,8 +282,8 @@ cdef int wait_for_claim(Store* s, uint64_t ticket, int code, Vec[char]* answer) 
     keys[0], keys[1] = transaction_record_key(b"part", id, name), BRAKE_KEY
     # A claim also ends without a signal, if the log refuses the entry that made it. Hence the deadline, which doubles.
     if is_stuck:
-        return hold_request(s, ticket, s.head.now_ms + age_ms, keys, 1)
-    return hold_request(s, ticket, s.attempt.claim.prepared_ms + STUCK_CLAIM_MS, keys, 1 if wait.first_claim == met else 2)
+        return hold_request(s, waiter_id, s.head.now_ms + age_ms, keys, 1)
+    return hold_request(s, waiter_id, s.attempt.claim.prepared_ms + STUCK_CLAIM_MS, keys, 1 if wait.first_claim == met else 2)
 
 
 cdef inline bint is_braked(const Store* s) noexcept nogil:
@@ -293,7 +293,7 @@ cdef inline bint is_braked(const Store* s) noexcept nogil:
 
 # ---------------------------------------------------------------------------------------------------------- evaluating
 
-cdef int wait_for_turns(Store* s, uint64_t ticket, Vec[char]* answer) noexcept nogil:
+cdef int wait_for_turns(Store* s, uint64_t waiter_id, Vec[char]* answer) noexcept nogil:
     """Undo the request that was just evaluated, and make it wait, if it has changed a covered key."""
     cdef const Root* before = &s.attempt.before.root
     cdef bint ends_turn = False
@@ -304,7 +304,7 @@ cdef int wait_for_turns(Store* s, uint64_t ticket, Vec[char]* answer) noexcept n
         undo_attempt(s, answer)
         if s.attempt.policy == CLAIM_NEVER_WAITS and not s.attempt.is_resent:
             return refuse_instead_of_waiting(answer)
-        return hold_request(s, ticket, until_ms, &TURN_WAIT_KEY, 1)
+        return hold_request(s, waiter_id, until_ms, &TURN_WAIT_KEY, 1)
     if ends_turn:
         blocked_signal_key(&s.head.blocked, INTERNAL_DATABASE, TURN_WAIT_KEY)
     s.head.blocked.may_hold = s.head.blocked.held_count != 0 or first_turn(s, &at) != NULL
@@ -312,32 +312,32 @@ cdef int wait_for_turns(Store* s, uint64_t ticket, Vec[char]* answer) noexcept n
 
 
 cdef int evaluate_beside_turns(
-        Store* s, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil:
+        Store* s, uint64_t waiter_id, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil:
     """Like `dispatch_evaluate`, but return EVALUATION_BLOCKED if the request must wait for a turn or a claim."""
-    s.attempt.wait = resume_turn_wait(s, ticket, request, size)
+    s.attempt.wait = resume_turn_wait(s, waiter_id, request, size)
     s.attempt.policy, s.attempt.has_met_claim, s.attempt.has_read = CLAIM_WAITS, False, False
     s.attempt.is_resent = size != 0 and request[0] == LANGUAGE_DEDUPLICATED and retry_flag_offset(request, size) == 0
     s.head.now_ms = max(s.head.now_ms, now_ms)
-    if is_behind_in_lane(s, ticket, s.attempt.wait.lane):
-        return hold_request(s, ticket, INT64_MAX, NULL, 0)
+    if is_behind_in_lane(s, waiter_id, s.attempt.wait.lane):
+        return hold_request(s, waiter_id, INT64_MAX, NULL, 0)
     versions_save(s.versions, &s.attempt.before)
-    cdef int code = dispatch_evaluate(s, ticket, request, size, now_ms, answer)
+    cdef int code = dispatch_evaluate(s, waiter_id, request, size, now_ms, answer)
     if has_met_claim(s):
-        return wait_for_claim(s, ticket, code, answer)
-    s.attempt.ticket = ticket if code == EVALUATION_PAUSED else 0
+        return wait_for_claim(s, waiter_id, code, answer)
+    s.attempt.waiter_id = waiter_id if code == EVALUATION_PAUSED else 0
     if code == EVALUATION_DONE and s.attempt.policy != CLAIM_IGNORES and s.head.blocked.may_hold:
-        return wait_for_turns(s, ticket, answer)
+        return wait_for_turns(s, waiter_id, answer)
     return code
 
 
 cdef int resume_beside_claims(Store* s, Vec[char]* answer, bint give_up) noexcept nogil:
     """Like `dispatch_resume`, but return EVALUATION_BLOCKED if the request has met a claim. Turns no longer stop it."""
-    cdef uint64_t ticket = s.attempt.ticket
+    cdef uint64_t waiter_id = s.attempt.waiter_id
     cdef int code = dispatch_resume(s, answer, give_up)
     if code == EVALUATION_PAUSED:
         return code
-    s.attempt.ticket = 0
-    return wait_for_claim(s, ticket, code, answer) if ticket and not give_up and has_met_claim(s) else code
+    s.attempt.waiter_id = 0
+    return wait_for_claim(s, waiter_id, code, answer) if waiter_id and not give_up and has_met_claim(s) else code
 
 
 beside_turns.evaluate = evaluate_beside_turns

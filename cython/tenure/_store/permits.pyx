@@ -33,17 +33,17 @@ cdef uint64_t decode_semaphore_size(Key value) noexcept nogil:
     return 0 if r.failed or r.at != r.end or size > MAX_PERMITS else size
 
 
-cdef bint has_earlier_waiter(const BlockedRequests* w, Key queue, uint64_t ticket) noexcept nogil:
-    """Whether another request is ahead in the queue. A request that cannot wait has the ticket 0, and comes last."""
+cdef bint has_earlier_waiter(const BlockedRequests* w, Key queue, uint64_t waiter_id) noexcept nogil:
+    """Whether another request is ahead in the queue. A request that cannot wait has the waiter id 0, and comes last."""
     cdef const Waiter* first = blocked_first_for_key(w, INTERNAL_DATABASE, queue)
-    return first != NULL and (first.ticket < ticket or ticket == 0)
+    return first != NULL and (first.waiter_id < waiter_id or waiter_id == 0)
 
 
 cdef inline bint is_behind_in_semaphore(const BlockedRequests* w, const WaitedKey* one) noexcept nogil:
     """Whether a woken request is not the first in a semaphore's queue, so that neither it nor a later one can be granted."""
     return (
         one.waiter.database == INTERNAL_DATABASE and one.key_index == 0 and belongs_to_semaphore(one.waiter.keys[0])
-        and has_earlier_waiter(w, one.waiter.keys[0], one.waiter.ticket))
+        and has_earlier_waiter(w, one.waiter.keys[0], one.waiter.waiter_id))
 
 
 cdef bint has_free_permit(Store* s, Key queue, uint64_t size, bint* fits) noexcept nogil:
@@ -70,13 +70,13 @@ cdef bint has_free_permit(Store* s, Key queue, uint64_t size, bint* fits) noexce
     return size != 0
 
 
-cdef bint must_wait_in_semaphore(Store* s, uint64_t ticket, Key key, uint64_t size, bint* fits) noexcept nogil:
+cdef bint must_wait_in_semaphore(Store* s, uint64_t waiter_id, Key key, uint64_t size, bint* fits) noexcept nogil:
     """Whether a LOCK_ACQUIRE for the free lock `key` has to wait. `size` is 0 unless the request is for a permit."""
     return size != 0 and (
-        has_earlier_waiter(&s.head.blocked, queue_of(key), ticket) or not has_free_permit(s, queue_of(key), size, fits))
+        has_earlier_waiter(&s.head.blocked, queue_of(key), waiter_id) or not has_free_permit(s, queue_of(key), size, fits))
 
 
-cdef void pass_turn_in_semaphore(Store* s, uint64_t ticket, Key queue) noexcept nogil:
+cdef void pass_turn_in_semaphore(Store* s, uint64_t waiter_id, Key queue) noexcept nogil:
     """If the request has just left a semaphore's queue, wake the next one, which may have a larger size."""
-    if belongs_to_semaphore(queue) and blocked_find_retrying(&s.head.blocked, ticket) != NULL:
+    if belongs_to_semaphore(queue) and blocked_find_retrying(&s.head.blocked, waiter_id) != NULL:
         blocked_signal_key(&s.head.blocked, INTERNAL_DATABASE, queue)

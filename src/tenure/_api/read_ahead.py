@@ -8,9 +8,9 @@ from itertools import chain
 
 from tenure._api.checked_state import CheckedState
 from tenure._api.commands import deadline_after
-from tenure._api.instants import FIRST_ATTEMPT_ALONE, retry_in_turns
+from tenure._api.cross_group.consistent_reads import FIRST_ATTEMPT_ALONE, retry_in_turns
+from tenure._api.cross_group.state import CrossGroupState
 from tenure._api.pages import Pages, pairs_of
-from tenure._api.spanning_state import SpanningState
 from tenure._api.waits import BLOCKING, run_blocking
 from tenure.config import timeout_seconds
 from tenure.errors import Conflict, Timeout
@@ -93,7 +93,7 @@ class Listing:
         if len(self._groups.backends) == 1:
             pages = Pages(CheckedState(self._groups.backends[0], self._timeout_s), *self._arguments, eager=True)
             return pages, next(pages, [])
-        state = SpanningState(self._groups, self._deadline)
+        state = CrossGroupState(self._groups, self._deadline)
         state.is_lenient = is_lenient
         pages = Pages(state, *self._arguments, eager=True)
         first_page = next(pages, [])

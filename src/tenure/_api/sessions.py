@@ -48,17 +48,17 @@ class Session:
 
         `once_async` duplicates this code, because a shared context manager would add several microseconds per write.
         """
-        ticket: list[int] = []
+        taken: list[int] = []
         is_over = False
         try:
-            result = send(self._begin(request, ticket))
+            result = send(self._begin(request, taken))
             is_over = True
             return result
         except Exception as error:
             is_over = not isinstance(error, OutcomeUnknown)
             raise
         finally:
-            for number in ticket:
+            for number in taken:
                 if is_over:
                     self._open.pop(number, None)
                 else:
@@ -66,34 +66,34 @@ class Session:
 
     async def once_async[T](self, request: bytes, send: Callable[[bytes], Awaitable[T]]) -> T:
         """The asyncio version of `once`."""
-        ticket: list[int] = []
+        taken: list[int] = []
         is_over = False
         try:
-            result = await send(self._begin(request, ticket))
+            result = await send(self._begin(request, taken))
             is_over = True
             return result
         except Exception as error:
             is_over = not isinstance(error, OutcomeUnknown)
             raise
         finally:
-            for number in ticket:
+            for number in taken:
                 if is_over:
                     self._open.pop(number, None)
                 else:
                     self._open[number] = now_s() + MAX_IN_FLIGHT_S
 
-    def _begin(self, request: bytes, ticket: list[int]) -> bytes:
+    def _begin(self, request: bytes, taken: list[int]) -> bytes:
         """Return `request` with a new sequence number.
 
-        The number is also appended to `ticket`, so that the caller can clean up even if this call is interrupted.
+        The number is also appended to `taken`, so that the caller can clean up even if this call is interrupted.
         """
-        number, oldest = under_lock(self._lock, self._next_numbers, ticket)
+        number, oldest = under_lock(self._lock, self._next_numbers, taken)
         return deduplication.encode_for_client(self._id, number, oldest, request)
 
-    def _next_numbers(self, ticket: list[int]) -> tuple[int, int]:
+    def _next_numbers(self, taken: list[int]) -> tuple[int, int]:
         self._last = number = self._last + 1  # add no call before the next line: it could let a signal handler run
         self._open[number] = math.inf
-        ticket += (number,)
+        taken += (number,)
         oldest, now = self._oldest, now_s()
         while self._open.get(oldest, -math.inf) < now:
             self._open.pop(oldest, None)

@@ -16,14 +16,14 @@ from tenure._api.codec import locks
 from tenure._api.codec_python import encode_lock
 from tenure._api.commands import seconds_until
 from tenure._api.conflicts import ALWAYS_CONFLICTED_ERROR
-from tenure._api.covers import MAX_COVER_BYTES, MAX_TURN_MS, Cover, range_of_key, turn_name
-from tenure._api.footprints import claim_wait_command
+from tenure._api.cross_group.read_sets import claim_wait_command
+from tenure._api.cross_group.turn_ranges import MAX_COVER_BYTES, MAX_TURN_MS, TurnRanges, range_of_key, turn_name
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 from tenure.errors import CommandFailed, InvalidArgument, TenureError, Timeout
 lazy from tenure._api.backend import Backend
-lazy from tenure._api.covers import KeyRange
+lazy from tenure._api.cross_group.turn_ranges import KeyRange
 
 SHORTEST_S, LONGEST_S = 0.25, MAX_TURN_MS / 1000  # a turn's TTL, which matters only if its holder is slow or gone
 MAX_LOST_S = 0.5  # a caller must rest once it has delayed others for this long in vain
@@ -94,7 +94,7 @@ class Turn:
         self._ration = Ration()
         self._name = b""
         self._holder = 0  # 0 unless the group may list this turn as held or waiting
-        self._reads = self._conflicts = Cover(0)
+        self._reads = self._conflicts = TurnRanges(0)
         self._is_too_large = False  # whether the turn covers only `_conflicts`, since the store cannot hold `_reads`
         self._length_s, self._wait_s = SHORTEST_S, FIRST_WAIT_S
         self._began_at = self._ends_at = 0.0
@@ -109,7 +109,7 @@ class Turn:
         if backend is not self.backend or reads.database != self._reads.database:
             self.end()
             self.backend = backend
-            self._reads = self._conflicts = Cover(reads.database)
+            self._reads = self._conflicts = TurnRanges(reads.database)
         has_grown = self._extend_cover(reads, key)
         if self.proof is not None:
             took_s = now_s() - self._began_at
@@ -123,7 +123,7 @@ class Turn:
             self._name = turn_name(key if key is not None else min(self._reads.bounds, default=b""))
 
     @property
-    def _cover(self) -> Cover:
+    def _cover(self) -> TurnRanges:
         return self._conflicts if self._is_too_large else self._reads
 
     def _extend_cover(self, reads: Reads, key: bytes | None) -> bool:

@@ -11,7 +11,7 @@ from tenure._process.waiting import Notifier
 
 
 class Machine(Protocol):
-    """The interface to the pure-Python or compiled state machine. Tickets identify requests that wait for a lock."""
+    """The interface to the pure-Python or compiled state machine. Waiter ids identify requests that wait for a lock."""
 
     def now_ms(self) -> int:
         """Return the current time on the group's clock."""
@@ -20,12 +20,12 @@ class Machine(Protocol):
         """Advance the group's clock."""
 
     def catch_up(self, now_ms: int) -> dict[int, bytes]:
-        """Remove expired keys and locks. Return answers for any waiting requests that are now done, keyed by ticket."""
+        """Remove expired keys and locks. Return the answers of the waiting requests that are now done, by waiter id."""
 
-    def offer(self, ticket: int, request: bytes, now_ms: int) -> bytes | None:
+    def offer(self, waiter_id: int, request: bytes, now_ms: int) -> bytes | None:
         """Evaluate a request and return its answer, or None if it has to wait. Call `catch_up(now_ms)` first."""
 
-    def forget(self, ticket: int) -> None:
+    def forget(self, waiter_id: int) -> None:
         """Cancel a request if it is still waiting."""
 
 
@@ -37,7 +37,7 @@ class Group[M: Machine]:
         self.answers: dict[int, bytes] = {}
         self.notifiers: dict[int, Notifier] = {}
         self._lock = threading.RLock()
-        self._tickets = itertools.count(1)
+        self._waiter_ids = itertools.count(1)
 
     def look[T](self, function: Callable[[M], T]) -> T:
         """Bring the machine up to date and call `function` with it, while holding the lock."""
@@ -59,26 +59,26 @@ class Group[M: Machine]:
 
     @contextmanager
     def asking(self, request: bytes) -> Iterator[int]:
-        """Submit `request` and yield its ticket. The answer appears in `answers[ticket]` once it is ready."""
-        ticket = next(self._tickets)
+        """Submit `request` and yield its waiter id. The answer appears in `answers[waiter_id]` once it is ready."""
+        waiter_id = next(self._waiter_ids)
         try:
-            self.notifiers[ticket] = Notifier()
-            under_lock(self._lock, self._offer, ticket, request)
-            yield ticket
+            self.notifiers[waiter_id] = Notifier()
+            under_lock(self._lock, self._offer, waiter_id, request)
+            yield waiter_id
         finally:
-            under_lock(self._lock, self.machine.forget, ticket)
-            self.answers.pop(ticket, None)
-            self.notifiers.pop(ticket, None)
+            under_lock(self._lock, self.machine.forget, waiter_id)
+            self.answers.pop(waiter_id, None)
+            self.notifiers.pop(waiter_id, None)
 
-    def _offer(self, ticket: int, request: bytes) -> None:
+    def _offer(self, waiter_id: int, request: bytes) -> None:
         self._catch_up(now_ms := self.machine.now_ms())
-        if (answer := self.machine.offer(ticket, request, now_ms)) is not None:
-            self.answers[ticket] = answer
+        if (answer := self.machine.offer(waiter_id, request, now_ms)) is not None:
+            self.answers[waiter_id] = answer
         self._catch_up(now_ms)
 
     def _catch_up(self, now_ms: int) -> None:
         answers = self.machine.catch_up(now_ms)
         self.answers.update(answers)
-        for ticket in answers:
-            if (notifier := self.notifiers.get(ticket)) is not None:
+        for waiter_id in answers:
+            if (notifier := self.notifiers.get(waiter_id)) is not None:
                 notifier.notify()

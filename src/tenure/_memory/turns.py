@@ -6,7 +6,7 @@ The compiled store undoes a request that turns out to change a covered key. This
 from typing import NamedTuple
 
 from tenure._api.codec_python import REDIS, TRANSACTION_EXTENDED
-from tenure._api.covers import EXCLUSIVE, MAX_TURN_MS, Cover, is_turn_name
+from tenure._api.cross_group.turn_ranges import EXCLUSIVE, MAX_TURN_MS, TurnRanges, is_turn_name
 from tenure._memory.locks import Grant, is_held
 from tenure._memory.state import LOCKS
 from tenure._memory.transactions import check_reads, check_sizes, read_writes
@@ -71,30 +71,30 @@ class HeldWrites:
         if is_turn_name(name):
             self._names.add(name)
 
-    def hold(self, ticket: int, request: bytes) -> bool:
+    def hold(self, waiter_id: int, request: bytes) -> bool:
         """Queue a command or a transaction if it must wait. Returns whether it must."""
         if self._names:
             self._names = {name for name in self._names if name in self._state.databases[LOCKS]}
         if self._names and self._must_wait(write := parse_write(self._state, request)):
-            self._waiting[ticket] = (request, write)
+            self._waiting[waiter_id] = (request, write)
             return True
         return False
 
     def released(self) -> list[tuple[int, bytes]]:
-        """Remove and return the tickets and requests that wait no longer."""
-        tickets = [ticket for ticket, (_, write) in self._waiting.items() if not self._must_wait(write)]
-        return [(ticket, self._waiting.pop(ticket)[0]) for ticket in tickets]
+        """Remove and return the waiter ids and requests that wait no longer."""
+        waiter_ids = [waiter_id for waiter_id, (_, write) in self._waiting.items() if not self._must_wait(write)]
+        return [(waiter_id, self._waiting.pop(waiter_id)[0]) for waiter_id in waiter_ids]
 
-    def forget(self, ticket: int) -> None:
+    def forget(self, waiter_id: int) -> None:
         """Cancel a request if it is waiting."""
-        self._waiting.pop(ticket, None)
+        self._waiting.pop(waiter_id, None)
 
     def _must_wait(self, write: Write) -> bool:
         held = self._state.databases[LOCKS]
         for grant in (Grant.decode(held[name].value) for name in self._names if name in held):
             applies = grant.token <= write.rank and (write.has_read or grant.note.endswith(EXCLUSIVE))
             if applies and self._state.now_ms < grant.granted_ms + MAX_TURN_MS:
-                cover = Cover.decode(grant.note)
+                cover = TurnRanges.decode(grant.note)
                 if cover.database == write.database and (write.keys is None or any(map(cover.contains, write.keys))):
                     return True
         return False

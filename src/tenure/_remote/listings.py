@@ -4,7 +4,7 @@ from tenure._api.checked_state import CheckedState
 from tenure._api.turns import Reads, Turn
 from tenure.errors import Conflict
 lazy from tenure._api.backend import Backend
-lazy from tenure._api.covers import KeyRange
+lazy from tenure._api.cross_group.turn_ranges import KeyRange
 
 MAX_ATTEMPTS = 6  # enough to reach the longest turn
 

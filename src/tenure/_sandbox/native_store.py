@@ -38,24 +38,24 @@ class CompiledMachine:
         """See `Machine`."""
         self._host.collect(now_ms)
         answers = {}
-        while ticket := self._host.woken(now_ms):
-            if (answer := self.offer(ticket, self._waiting[ticket], now_ms)) is not None:
-                answers[ticket] = answer
+        while waiter_id := self._host.woken(now_ms):
+            if (answer := self.offer(waiter_id, self._waiting[waiter_id], now_ms)) is not None:
+                answers[waiter_id] = answer
         return answers
 
-    def offer(self, ticket: int, request: bytes, now_ms: int) -> bytes | None:
+    def offer(self, waiter_id: int, request: bytes, now_ms: int) -> bytes | None:
         """See `Machine`."""
-        self._waiting[ticket] = request
-        answer = self._host.offer(ticket, request, now_ms)
+        self._waiting[waiter_id] = request
+        answer = self._host.offer(waiter_id, request, now_ms)
         self._host.commit()
         if answer is not None:
-            self.forget(ticket)
+            self.forget(waiter_id)
         return answer
 
-    def forget(self, ticket: int) -> None:
+    def forget(self, waiter_id: int) -> None:
         """See `Machine`."""
-        if self._waiting.pop(ticket, None) is not None:
-            self._host.forget(ticket)
+        if self._waiting.pop(waiter_id, None) is not None:
+            self._host.forget(waiter_id)
 
 
 class CompiledBackend(GroupBackend[CompiledMachine]):

@@ -15,7 +15,7 @@ lazy from collections.abc import Callable, Iterator, Sequence
 from tenure._api.codec import locks
 from tenure._process.clock import monotonic_s
 from tenure._process.threads import daemon_thread
-from tenure._wire import spans
+from tenure._wire import two_phase_commit
 from tenure.errors import OutcomeUnknown, TenureError, Timeout
 lazy from tenure._api.backend import Backend
 
@@ -113,7 +113,7 @@ class BackupLock:
 
     def ask_all(self, kind: int) -> bool:
         """Send a lock request to every group. Returns whether all answered that the lock was ours."""
-        request = locks.encode(kind, spans.BACKUP_LOCK, self._holder, int(TTL_S * 1000))
+        request = locks.encode(kind, two_phase_commit.BACKUP_LOCK, self._holder, int(TTL_S * 1000))
 
         def ask(group: Backend) -> bool:
             try:
@@ -130,7 +130,7 @@ class BackupLock:
 
         def ask(group: Backend) -> bool:
             try:
-                return bool(spans.decode_list(group.send(spans.LIST_REQUEST, self._timeout_s)))
+                return bool(two_phase_commit.decode_list(group.send(two_phase_commit.LIST_REQUEST, self._timeout_s)))
             except OutcomeUnknown as error:  # the request changes nothing
                 raise Timeout(str(error)) from error
 

@@ -7,7 +7,7 @@ from tenure._storage.records import Snapshot
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._store.driver import KINDS, Driver
 from tenure._store.machine import KeyValueMachine
-from tenure._wire import spans
+from tenure._wire import two_phase_commit
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._directory.members_file import Roster
 from tenure.migration.backup import new_member_directory
@@ -32,7 +32,7 @@ def create_empty_store(
     driver.jump(after + 1)
     # Record the feature level now, or the store could not use the latest features until a trial period had passed.
     # A leader skips that period for a new store, but only if the store's data version is 0.
-    level = KINDS if share is None else max(KINDS, spans.LEVEL)
+    level = KINDS if share is None else max(KINDS, two_phase_commit.LEVEL)
     driver.begin(KINDS)
     driver.record_level(level)
     driver.apply(driver.take_entry())

@@ -27,7 +27,7 @@ from tests.integration.sharing.workers import OPEN, Worker, keepers
 import tenure
 from tenure._dev import file_faults
 from tenure._store import transaction
-from tenure._wire import spans
+from tenure._wire import two_phase_commit
 from tenure.coordinator import Coordinator
 from tenure.engine import State
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown
@@ -131,13 +131,13 @@ def test_each_group_has_its_own_keys(guest):
 
 def test_claimed_key_returns_ask_status(guest):
     with LocalCluster(1, groups=2) as cluster:
-        engine, id = cluster.engines[1], bytes(spans.ID_BYTES)
+        engine, id = cluster.engines[1], bytes(two_phase_commit.ID_BYTES)
         part = transaction.encode(0, 0, {}, [], {b"key": (b"new", 0)})
-        engine.propose(spans.encode(spans.PREPARE, id, 1, 0, 10**9, tail=part))
+        engine.propose(two_phase_commit.encode(two_phase_commit.PREPARE, id, 1, 0, 10**9, tail=part))
         reader = guest.Reader(engine)
         assert answer(guest, reader, b"other") == guest.MISSING
         assert reader.get(b"key") == reader.get(b"key", 10**12) == guest.ASK
-        engine.propose(spans.encode(spans.FINISH, id, 1))
+        engine.propose(two_phase_commit.encode(two_phase_commit.FINISH, id, 1))
         assert answer(guest, reader, b"key") == b"new"
 
 

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from unittest import mock
 
-from tenure._wire import spans
+from tenure._wire import two_phase_commit
 from tenure.errors import OutcomeUnknown
 
 
@@ -12,12 +12,14 @@ from tenure.errors import OutcomeUnknown
 def intercepting(store, handle, *, with_probes=False):
     """Pass each step of `store` to `await handle(group, step, send)`. Yields a list of the (group, step) pairs."""
     steps = []
-    store._groups.tickets.clear()  # an earlier test may have made them too old, which would cost a second attempt
+    store._groups.decider_versions.clear()  # after an earlier test they may be too old, which costs a second attempt
     store._groups.contended = None  # so that the highest group decides
 
     def replacements(group, original, original_async):
         async def send_async(request, timeout_s):
-            if request[0] != spans.LANGUAGE or (request == spans.PROBE_REQUEST and not with_probes):
+            if request[0] != two_phase_commit.LANGUAGE or (
+                request == two_phase_commit.PROBE_REQUEST and not with_probes
+            ):
                 return await original_async(request, timeout_s)
             steps.append((group, request[1]))
             return await handle(group, request[1], lambda: original_async(request, timeout_s))
@@ -25,7 +27,7 @@ def intercepting(store, handle, *, with_probes=False):
         def send(request, timeout_s):
             return (
                 asyncio.run(send_async(request, timeout_s))
-                if request[0] == spans.LANGUAGE
+                if request[0] == two_phase_commit.LANGUAGE
                 else original(request, timeout_s)
             )
 
@@ -69,7 +71,10 @@ def dying(store, last_step):
 
 
 def parts_in(store):
-    return [spans.decode_list(backend.send(spans.LIST_REQUEST, None)) for backend in store._groups.backends]
+    return [
+        two_phase_commit.decode_list(backend.send(two_phase_commit.LIST_REQUEST, None))
+        for backend in store._groups.backends
+    ]
 
 
 def transfer(source, target):

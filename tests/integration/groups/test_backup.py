@@ -17,8 +17,8 @@ from tests.harness.timing import FAILOVER, SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.groups.recovery import recover
 
-from tenure._api import spans
 from tenure._api.codec import locks, pin
+from tenure._api.cross_group import two_phase_commit
 from tenure.admin import backup_of_groups
 from tenure.coordinator import ShardedCoordinator
 from tenure.errors import Timeout
@@ -129,7 +129,7 @@ def test_backup_starts_again_if_a_transaction_gets_between_its_snapshots(host, t
 def abandon_after_deciding(store, monkeypatch):
     """Open the accounts with a client that never sends FINISH, so that all groups but one have only prepared parts."""
     with monkeypatch.context() as patched:
-        patched.setattr(spans.Attempt, "_finish", lambda *_, **__: asyncio.sleep(0))
+        patched.setattr(two_phase_commit.Attempt, "_finish", lambda *_, **__: asyncio.sleep(0))
         store.set_many(dict.fromkeys(ACCOUNTS, b"100"))
 
 

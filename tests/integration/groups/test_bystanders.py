@@ -11,20 +11,20 @@ from tests.harness.wire import encode
 from tests.integration.groups.layouts import GROUPS, fresh_keys, key_in
 from tests.integration.groups.steps import at_step, dying, intercepting, parts_in, transfer
 
-from tenure._wire import spans
-from tenure._wire.spans import DECIDE, FINISH, PREPARE, PROBE, RESOLVE
+from tenure._wire import two_phase_commit
+from tenure._wire.two_phase_commit import DECIDE, FINISH, PREPARE, PROBE, RESOLVE
 from tenure.coordinator import ShardedCoordinator
 from tenure.engine._runtime import resolver
 from tenure.errors import OutcomeUnknown, Timeout
 from tenure.migration import backup_lock
 
-BUSY = bytes([spans.Status.BUSY, 0, 0])
+BUSY = bytes([two_phase_commit.Status.BUSY, 0, 0])
 
 
 @pytest.fixture
 def lasting_parts(monkeypatch):
     """No resolver ends a part, so its keys stay claimed for as long as the test wants."""
-    monkeypatch.setattr("tenure._api.spans.FIRST_PART_TIMEOUT_MS", 600_000)
+    monkeypatch.setattr("tenure._api.cross_group.two_phase_commit.FIRST_PART_TIMEOUT_MS", 600_000)
 
 
 @pytest.fixture
@@ -76,7 +76,7 @@ def test_only_group_with_unwritten_reads_decides_in_the_short_form(stores):
 
 @pytest.mark.usefixtures("lasting_parts")
 def test_made_is_the_highest_group_s_version_even_if_another_group_decides(stores, monkeypatch):
-    monkeypatch.setattr("tenure._api.spans.FINISH_WAIT_S", HANG_S)
+    monkeypatch.setattr("tenure._api.cross_group.two_phase_commit.FINISH_WAIT_S", HANG_S)
     (store, other), (_, first, _, last) = stores, fresh_keys()
     with other.of(last).watch() as watch, busy_once(store, 0) as steps:
         with store.transaction() as tx:
@@ -87,7 +87,9 @@ def test_made_is_the_highest_group_s_version_even_if_another_group_decides(store
 
 @pytest.mark.parametrize(("last_step", "error", "value"), [(PREPARE, Timeout, None), (DECIDE, OutcomeUnknown, b"new")])
 def test_groups_resolve_a_commit_that_the_lowest_group_decides(stores, monkeypatch, last_step, error, value):
-    monkeypatch.setattr("tenure._api.spans.FIRST_PART_TIMEOUT_MS", 100 if last_step == PREPARE else 1000)
+    monkeypatch.setattr(
+        "tenure._api.cross_group.two_phase_commit.FIRST_PART_TIMEOUT_MS", 100 if last_step == PREPARE else 1000
+    )
     (store, other), (_, first, _, last) = stores, fresh_keys()
     with dying(store, last_step) as steps:
         store._groups.contended = store._groups.backends[0]
@@ -148,7 +150,7 @@ def test_hundred_concurrent_debits_of_one_account_all_commit(stores):
 
 @pytest.mark.parametrize("down", range(GROUPS))
 def test_write_claims_no_key_if_one_of_its_groups_is_down(stores, monkeypatch, down):
-    monkeypatch.setattr("tenure._api.spans.PROBE_AFTER_S", 0)
+    monkeypatch.setattr("tenure._api.cross_group.two_phase_commit.PROBE_AFTER_S", 0)
     (store, _), (_, *keys) = stores, fresh_keys()
     groups_down = set()
 
@@ -210,7 +212,11 @@ def test_follower_resolves_a_part_if_the_leader_s_python_does_not(tmp_path, monk
     with LocalCluster(2, directory=tmp_path, groups=GROUPS) as cluster:
         store = ShardedCoordinator.over(cluster.engines[1]).kv
         for backend in store._groups.backends:  # a new group must first learn which builds its members run
-            wait_until(lambda backend=backend: backend.send(spans.PROBE_REQUEST, None)[0] == spans.Status.DONE)
+            wait_until(
+                lambda backend=backend: (
+                    backend.send(two_phase_commit.PROBE_REQUEST, None)[0] == two_phase_commit.Status.DONE
+                )
+            )
         with dying(store, DECIDE), pytest.raises(OutcomeUnknown):
             store.set_many({first: b"new", last: b"new"})
         assert store.get(first, timeout=HANG_S) == b"new"

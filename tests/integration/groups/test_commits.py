@@ -18,8 +18,8 @@ from tests.integration.groups.steps import at_step, dying, intercepting, parts_i
 
 from tenure import Config
 from tenure._api.codec import locks, pin
-from tenure._wire import spans
-from tenure._wire.spans import DECIDE, FINISH, PREPARE
+from tenure._wire import two_phase_commit
+from tenure._wire.two_phase_commit import DECIDE, FINISH, PREPARE
 from tenure.coordinator import Coordinator, ShardedCoordinator
 from tenure.engine._runtime import resolver
 from tenure.errors import (
@@ -236,15 +236,17 @@ def test_decision_is_kept_while_a_group_with_a_part_is_silent(tmp_path, monkeypa
             decider = store._groups.backends[2].view()
             wait_until(  # a second sweep begins only after the first has ended
                 lambda: (
-                    unanswered.count(spans.LIST_REQUEST) >= 2
-                    or not list(resolver.records_of(pin(decider), spans.DECISION_PREFIX))
+                    unanswered.count(two_phase_commit.LIST_REQUEST) >= 2
+                    or not list(resolver.records_of(pin(decider), two_phase_commit.DECISION_PREFIX))
                 )
             )
         assert other.get_many([first, last]) == [b"new"] * 2
 
 
 def test_paused_client_cannot_commit_what_was_resolved_and_tries_again(stores, monkeypatch):
-    monkeypatch.setattr("tenure._api.spans.PROBE_AFTER_S", 0)  # on a slow link, the new ticket is old by the retry
+    monkeypatch.setattr(
+        "tenure._api.cross_group.two_phase_commit.PROBE_AFTER_S", 0
+    )  # on a slow link, the new decider version is old by the retry
     (store, other), (_, first, _, last) = stores, fresh_keys()
     with at_step(store, DECIDE, lambda: seen.append(other.get(first))) as steps:
         seen = []
@@ -289,20 +291,20 @@ def test_interrupted_commit_is_ended_without_waiting_for_the_groups(stores, step
 def test_commit_waits_for_a_backup_until_its_timeout(stores):
     (store, other), (_, first, _, last) = stores, fresh_keys()
     for backend in other._groups.backends:
-        backend.send(locks.encode(locks.ACQUIRE, spans.BACKUP_LOCK, 1, 600_000), None)
+        backend.send(locks.encode(locks.ACQUIRE, two_phase_commit.BACKUP_LOCK, 1, 600_000), None)
     try:
         with pytest.raises(Timeout, match="a backup"):
             store.set_many({first: b"", last: b""}, timeout=0.3)
     finally:
         for backend in other._groups.backends:
-            backend.send(locks.encode(locks.RELEASE, spans.BACKUP_LOCK, 1), None)
+            backend.send(locks.encode(locks.RELEASE, two_phase_commit.BACKUP_LOCK, 1), None)
     assert other.get_many([first, last]) == [None, None]
 
 
 @pytest.mark.parametrize(("step", "error"), [(PREPARE, Timeout), (DECIDE, OutcomeUnknown)])
 def test_timeout_of_a_retried_commit_mentions_its_wait(stores, step, error):
     (store, _), (_, first, _, last) = stores, fresh_keys()
-    first_answer = [bytes([spans.Status.BUSY, 0, 0])]
+    first_answer = [bytes([two_phase_commit.Status.BUSY, 0, 0])]
 
     async def handle(group, current, send):
         if first_answer:
@@ -376,7 +378,7 @@ def test_group_at_an_older_level_refuses_and_delete_is_split(stores):
     store.set_many({first: b"old", last: b"old"})
 
     async def handle(group, step, send):
-        return bytes([spans.Status.OLD_LEVEL, 0, 0])
+        return bytes([two_phase_commit.Status.OLD_LEVEL, 0, 0])
 
     with intercepting(store, handle):
         with pytest.raises(Refused, match="upgrade_trial_s"):
@@ -416,4 +418,4 @@ def test_part_survives_a_restart_and_is_reported_until_its_decider_answers(tmp_p
             assert f"from group 2 the outcome of the transaction {id.hex()[:8]}," in notice.message
         assert store[first] == b"new"
         decider = engine.groups[2].state_machine.view
-        wait_until(lambda: not list(resolver.records_of(pin(decider), spans.DECISION_PREFIX)))
+        wait_until(lambda: not list(resolver.records_of(pin(decider), two_phase_commit.DECISION_PREFIX)))

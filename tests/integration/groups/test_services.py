@@ -19,7 +19,7 @@ from tests.integration.groups.layouts import GROUPS, fresh_keys, key_in
 
 import tenure
 import tenure.admin
-from tenure._api import instants
+from tenure._api.cross_group import consistent_reads
 from tenure._services.schedules.records import Record
 from tenure._services.settings.live import LiveSettings
 from tenure.prometheus import Collector
@@ -42,7 +42,7 @@ def setting_keys():
 @contextlib.contextmanager
 def before_last_group(store, write):
     """Await `write` once, after a read at one instant has read all groups but the last. Yields the groups read."""
-    read_together, groups_read = instants.read_together, []
+    read_together, groups_read = consistent_reads.read_together, []
 
     def intercept(waits, groups, covered, read, deadline):
         async def write_and_read(backend):
@@ -54,7 +54,7 @@ def before_last_group(store, write):
 
         return read_together(waits, groups, covered, write_and_read, deadline)
 
-    with mock.patch.object(instants, "read_together", intercept):
+    with mock.patch.object(consistent_reads, "read_together", intercept):
         yield groups_read
 
 

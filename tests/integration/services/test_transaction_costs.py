@@ -74,7 +74,7 @@ def test_read_request_size_does_not_grow_with_the_read_set(cluster, connect, rea
 
 
 def test_snapshot_reads_stay_consistent_with_a_summarized_read_set(cluster, connect, monkeypatch):
-    monkeypatch.setattr(checked_state, "MAX_FULL_FOOTPRINT", 1)
+    monkeypatch.setattr(checked_state, "MAX_FULL_READ_SET", 1)
     store, chance, state = connect(), random.Random(1), {}
     keys = [b"%b/%d" % (prefix, number) for prefix in (b"a", b"b") for number in range(6)]
     for turn in range(60):

@@ -10,7 +10,7 @@ from tests.harness.product_timeouts import short_turns  # noqa: F401 - a fixture
 from tests.harness.waiting import HANG_S
 from tests.integration.store.ways import CONNECTED, LOCAL, WAYS
 
-from tenure._api.checked_state import MAX_FULL_FOOTPRINT
+from tenure._api.checked_state import MAX_FULL_READ_SET
 from tenure.errors import Conflict, Timeout
 
 pytestmark = pytest.mark.usefixtures("short_turns")
@@ -88,7 +88,7 @@ def test_retries_of_an_adapter_do_not_warn(tmp_path, caplog):
         assert (store["stock"], store["sold"], warnings(caplog)) == (b"-101", b"1", [])
 
 
-@pytest.mark.parametrize("others", [0, 2 * MAX_FULL_FOOTPRINT], ids=["few reads", "many reads"])
+@pytest.mark.parametrize("others", [0, 2 * MAX_FULL_READ_SET], ids=["few reads", "many reads"])
 @pytest.mark.parametrize(("changed", "key"), [("shop/b", b"shop/b"), ("shop/list/new", b"shop/list/")])
 def test_conflict_names_the_changed_key_or_range_whether_a_read_or_the_commit_finds_it(store, others, changed, key):
     store.delete(changed)

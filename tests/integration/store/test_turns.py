@@ -20,7 +20,7 @@ from tests.integration.store.ways import WAYS
 import tenure
 from tenure._api import inheritance, turns
 from tenure._api.activity import activity_of
-from tenure._api.covers import Cover, range_of_key, turn_name
+from tenure._api.cross_group.turn_ranges import TurnRanges, range_of_key, turn_name
 from tenure._remote import backend as remote
 from tenure.errors import Conflict, InvalidArgument, OutcomeUnknown, Timeout
 
@@ -65,7 +65,7 @@ def covers(monkeypatch):
     asked, encode_lock = [], turns.encode_lock
 
     def record(*fields):
-        asked.append(Cover.decode(fields[-1]))
+        asked.append(TurnRanges.decode(fields[-1]))
         return encode_lock(*fields)
 
     monkeypatch.setattr(turns, "encode_lock", record)
@@ -195,13 +195,13 @@ def test_uncontended_transaction_takes_no_turn(store, covers):
 def test_turn_covers_exactly_what_was_read(store, covers):
     read = [KEY, *(b"%03d" % number * 50 for number in range(40))]
     store.run(conflicting(store, 1, lambda tx: [*map(tx.get, read), *tx.items("jobs/")]))
-    assert covers == [Cover(0).extended([*map(range_of_key, read), (b"jobs/", b"jobs0")])]
+    assert covers == [TurnRanges(0).extended([*map(range_of_key, read), (b"jobs/", b"jobs0")])]
 
 
 @only("member")
 def test_turn_that_is_too_large_covers_the_keys_that_conflicted(store, covers):
     store.run(conflicting(store, 1, lambda tx: [tx.get(KEY), *(tx.get(b"%1000d" % n) for n in range(600))]))
-    assert covers == [Cover(0).extended([range_of_key(KEY)])]
+    assert covers == [TurnRanges(0).extended([range_of_key(KEY)])]
 
 
 @only("member", "memory")
@@ -323,7 +323,7 @@ def test_async_block_takes_a_turn_only_after_two_conflicts_on_the_same_keys(stor
             transaction.increment(KEY)
 
     asyncio.run(lose_four_times())
-    assert covers == [Cover(0).extended([range_of_key(KEY)])]
+    assert covers == [TurnRanges(0).extended([range_of_key(KEY)])]
 
 
 @only("member")
@@ -477,7 +477,7 @@ def test_pipeline_keeps_its_order_while_its_first_write_waits(tmp_path, member):
 
 @pytest.mark.system
 def test_user_without_all_permissions_cannot_take_a_turn(tmp_path):
-    request = turns.encode_lock(1, turn_name(KEY), 1, 2000, 0, Cover(0, (b"",)).encode())
+    request = turns.encode_lock(1, turn_name(KEY), 1, 2000, 0, TurnRanges(0, (b"",)).encode())
     with tenure.open(tmp_path, redis="127.0.0.1:0") as store:
         url = f"redis://{store.engine.redis_address}"
         with redis.Redis.from_url(url) as admin:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 lazy from collections.abc import Callable
 
 from .data import group_of, is_range, select
-from .group import BUSY, CONFLICT, DONE, Footprint, Part, Turn
+from .group import BUSY, CONFLICT, DONE, Part, ReadSet, Turn
 from .rules import holds
 
 NO_ANSWER, REFUSED, NO_EFFECT, UNKNOWN = "no answer", "refused", "no effect", "unknown"
@@ -94,13 +94,13 @@ def transaction(name, reads, function=lambda seen: {}, *, attempts=1, follows_bu
 
     def program(client, attempt):
         attempt = yield from take_turns(client, attempt)
-        seen, footprints, outcome = yield from read_at_one_instant(reads)
+        seen, read_sets, outcome = yield from read_at_one_instant(reads)
         writes, busy_groups = function(seen) if outcome == DONE else {}, []
         if writes:
             id = client, name, attempt.number if holds("new_id") else 0
             written = sorted({group_of(key) for key in writes})
             decider = attempt.decider if attempt.decider in written else (yield CHOOSE, *written)
-            outcome = yield from commit(client, id, footprints, writes, decider, busy_groups)
+            outcome = yield from commit(client, id, read_sets, writes, decider, busy_groups)
             if attempts is None:
                 attempt = attempt._replace(decider=min(busy_groups) if busy_groups and follows_busy else decider)
         if outcome in {DONE, UNKNOWN} or attempt.number + 1 == attempts:
@@ -151,55 +151,55 @@ def release_turns(client, attempt, above=-1):
     return attempt._replace(held=attempt.held.difference(released))
 
 
-def find_instant(footprints, newest=None, own=None):
-    """Look at the groups until a round passes. A footprint that is touched but true advances to the new version."""
-    groups = [group for group in footprints if group != newest]
+def find_instant(read_sets, newest=None, own=None):
+    """Validate until a round passes. A read set that is touched but true advances to the new version."""
+    groups = [group for group in read_sets if group != newest]
     for _ in range(MAX_ROUNDS):
         touched = []
         for group in groups:
-            answer = yield group, "look", footprints[group], own
+            answer = yield group, "validate", read_sets[group], own
             if isinstance(answer, int):
-                footprints[group] = footprints[group]._replace(since=answer)
+                read_sets[group] = read_sets[group]._replace(since=answer)
                 touched.append(group)
             elif answer != DONE:
                 return answer
         if not touched:
             return DONE
-        groups = list(footprints) if holds("whole_round") else touched
+        groups = list(read_sets) if holds("whole_round") else touched
     return CONFLICT
 
 
 def read_at_one_instant(reads):
-    """Return the items that were found, each group's footprint, and DONE or the reason for giving up."""
-    seen, footprints, outcome = frozendict(), {}, DONE
+    """Return the items that were found, each group's read set, and DONE or the reason for giving up."""
+    seen, read_sets, outcome = frozendict(), {}, DONE
     for read in reads:
         group = group_of(read)
         found, version = yield group, "read", read
         seen |= found
         counts = frozendict({read: len(found)})
-        if (earlier := footprints.get(group)) is None:
-            footprints[group] = Footprint(counts, version)
-            if holds("new_group_looks"):
-                outcome = yield from find_instant(footprints, newest=group)
+        if (earlier := read_sets.get(group)) is None:
+            read_sets[group] = ReadSet(counts, version)
+            if holds("new_group_validates"):
+                outcome = yield from find_instant(read_sets, newest=group)
         else:
-            footprints[group] = earlier._replace(counts=earlier.counts | counts)
-            if holds("later_read_looks") and (yield group, "look", Footprint(counts, earlier.since)) != DONE:
-                outcome = yield from move_instant(footprints, group, earlier, version)
+            read_sets[group] = earlier._replace(counts=earlier.counts | counts)
+            if holds("later_read_validates") and (yield group, "validate", ReadSet(counts, earlier.since)) != DONE:
+                outcome = yield from move_instant(read_sets, group, earlier, version)
         if outcome != DONE:
             break
-    return seen, footprints, outcome
+    return seen, read_sets, outcome
 
 
-def move_instant(footprints, group, earlier, version):
+def move_instant(read_sets, group, earlier, version):
     """Continue with the `version` of a later read, if the group's `earlier` reads are still true."""
-    if (answer := (yield group, "look", earlier)) != DONE and not isinstance(answer, int):
+    if (answer := (yield group, "validate", earlier)) != DONE and not isinstance(answer, int):
         return answer
-    footprints[group] = footprints[group]._replace(since=version)
-    return (yield from find_instant(footprints))
+    read_sets[group] = read_sets[group]._replace(since=version)
+    return (yield from find_instant(read_sets))
 
 
-def unclaimed_reads(footprints, writes):
-    """Return each group's footprint without the reads that the transaction's own claims protect."""
+def unclaimed_reads(read_sets, writes):
+    """Return each group's read set without the reads that the transaction's own claims protect."""
 
     def is_claimed(read, count):
         if is_range(read):
@@ -207,44 +207,44 @@ def unclaimed_reads(footprints, writes):
         return read in writes
 
     left = {
-        group: Footprint(frozendict({r: n for r, n in counts.items() if not is_claimed(r, n)}), since)
-        for group, (counts, since) in footprints.items()
+        group: ReadSet(frozendict({r: n for r, n in counts.items() if not is_claimed(r, n)}), since)
+        for group, (counts, since) in read_sets.items()
     }
-    return {group: footprint for group, footprint in left.items() if footprint.counts}
+    return {group: read_set for group, read_set in left.items() if read_set.counts}
 
 
-def commit(client, id, footprints, writes, decider, busy_groups):
+def commit(client, id, read_sets, writes, decider, busy_groups):
     """Return DONE, UNKNOWN, or the reason why the transaction had no effect.
 
     Adds the groups whose PREPARE or DECIDE has answered BUSY to `busy_groups`.
     """
     written = sorted({group_of(key) for key in writes})
-    shares = {group: (footprints.get(group, Footprint()), select(writes, str(group))) for group in written}
-    if {*written, *footprints} == {decider}:
+    shares = {group: (read_sets.get(group, ReadSet()), select(writes, str(group))) for group in written}
+    if {*written, *read_sets} == {decider}:
         return (yield decider, "commit", client, *shares[decider])
 
-    unclaimed = unclaimed_reads(footprints, writes)
+    unclaimed = unclaimed_reads(read_sets, writes)
     is_short = unclaimed.keys() <= {decider} or not holds("short_form")
     preparing = [group for group in written if group != decider or not is_short]
-    ticket = footprints[decider].since if decider in footprints else (yield decider, "get", "version")
-    looks = {} if is_short else unclaimed
+    decider_version = read_sets[decider].since if decider in read_sets else (yield decider, "get", "version")
+    validations = {} if is_short else unclaimed
 
-    outcome = DONE if holds("looks_follow_prepares") else (yield from find_instant(looks, own=id))
+    outcome = DONE if holds("validation_follows_prepares") else (yield from find_instant(validations, own=id))
     for group in (yield CHOOSE, *permutations(preparing)) if len(preparing) > 1 else preparing:  # all are sent at once
-        answer = yield group, "prepare", client, id, shares[group][0], Part(decider, ticket, shares[group][1])
+        answer = yield group, "prepare", client, id, shares[group][0], Part(decider, decider_version, shares[group][1])
         busy_groups += [group] * (answer == BUSY)
         if outcome == DONE and (answer != NO_ANSWER or holds("all_prepared")):
             outcome = answer
-    if outcome == DONE and holds("looks_follow_prepares"):
-        outcome = yield from find_instant(looks, own=id)
+    if outcome == DONE and holds("validation_follows_prepares"):
+        outcome = yield from find_instant(validations, own=id)
     commits = False
     if outcome == DONE:
-        carried = shares[decider] if is_short else (Footprint(), frozendict())
-        outcome = yield decider, "decide", client, id, ticket, len(written) > 1, *carried
+        carried = shares[decider] if is_short else (ReadSet(), frozendict())
+        outcome = yield decider, "decide", client, id, decider_version, len(written) > 1, *carried
         busy_groups += [decider] * (outcome == BUSY)
         commits = outcome == DONE
         if outcome == NO_ANSWER:
-            commits = holds("unknown_is_resolved") and (yield decider, "resolve", id, ticket)
+            commits = holds("unknown_is_resolved") and (yield decider, "resolve", id, decider_version)
             outcome = UNKNOWN if holds("resolve_is_no_outcome") else DONE if commits else CONFLICT
     for group in preparing:
         if outcome != DONE or group != decider:
@@ -279,7 +279,7 @@ def resolver(group):
 
     def program(client, attempt):
         for id, part in sorted((yield group, "get", "parts").items()):
-            commits = holds("decider_is_asked") and (yield part.decider, "resolve", id, part.ticket)
+            commits = holds("decider_is_asked") and (yield part.decider, "resolve", id, part.decider_version)
             yield group, "finish", None, id, commits
 
     return Call(f"resolver {group}", None, program)

@@ -11,7 +11,7 @@ from .rules import holds
 DONE, WAIT, BUSY, CONFLICT, TOO_OLD = "done", "wait", "busy", "conflict", "too old"
 
 
-class Footprint(NamedTuple):
+class ReadSet(NamedTuple):
     """What a transaction has read in one group: the number of keys under each key or range, as of a version."""
 
     counts: frozendict = frozendict()
@@ -20,7 +20,7 @@ class Footprint(NamedTuple):
 
 class Part(NamedTuple):
     decider: int
-    ticket: int
+    decider_version: int
     writes: frozendict
 
 
@@ -60,12 +60,12 @@ class Group(NamedTuple):
             if id != own and (key in self.data or not is_range(read) or holds("range_sees_claims"))
         ]
 
-    def _has_changed(self, footprint):
+    def _has_changed(self, read_set):
         """The check of a transaction within one group, to which a key that came and went makes no difference."""
         return any(
             len(found := select(self.data, read)) != count
-            or any(self.changed_at.get(key, 0) > footprint.since for key in found)
-            for read, count in footprint.counts.items()
+            or any(self.changed_at.get(key, 0) > read_set.since for key in found)
+            for read, count in read_set.counts.items()
         )
 
     def _meets_turn(self, keys, client, has_read=False):
@@ -94,12 +94,12 @@ class Group(NamedTuple):
             return self, WAIT
         return self._write(writes), DONE
 
-    def commit(self, client, footprint, writes):
-        if self._claims([*footprint.counts, *writes]) and holds("commit_waits"):
+    def commit(self, client, read_set, writes):
+        if self._claims([*read_set.counts, *writes]) and holds("commit_waits"):
             return self, WAIT
-        if self._has_changed(footprint):
+        if self._has_changed(read_set):
             return self, CONFLICT
-        return (self, WAIT) if self._meets_turn(writes, client, footprint.counts) else (self._write(writes), DONE)
+        return (self, WAIT) if self._meets_turn(writes, client, read_set.counts) else (self._write(writes), DONE)
 
     def flush(self):
         """Stands for every command that needs a group without claims."""
@@ -119,35 +119,37 @@ class Group(NamedTuple):
 
     # ---------------------------------------------------------------------------------------- transactions over groups
 
-    def look(self, footprint, own=None):
+    def validate(self, read_set, own=None):
         """Answers with the group's version if the reads are true now, but may not have been all the time."""
-        if self._claims(footprint.counts, own) and holds("look_sees_claims"):
-            return self, BUSY if own is None or holds("look_never_waits") else WAIT
-        scanned = [r for r in footprint.counts if holds("range_sees_journal" if is_range(r) else "look_sees_journal")]
-        is_touched = any(version > footprint.since for version in select(self.changed_at, *scanned).values())
-        return self, CONFLICT if self._has_changed(footprint) else self.version if is_touched else DONE
+        if self._claims(read_set.counts, own) and holds("validation_sees_claims"):
+            return self, BUSY if own is None or holds("validation_never_waits") else WAIT
+        scanned = [
+            r for r in read_set.counts if holds("range_sees_journal" if is_range(r) else "validation_sees_journal")
+        ]
+        is_touched = any(version > read_set.since for version in select(self.changed_at, *scanned).values())
+        return self, CONFLICT if self._has_changed(read_set) else self.version if is_touched else DONE
 
-    def prepare(self, client, id, footprint, part):
+    def prepare(self, client, id, read_set, part):
         if (
             self.is_braking
             or (self.has_backup_lock and holds("backup_refuses"))
-            or (self._claims([*footprint.counts, *part.writes]) and holds("prepare_sees_claims"))
-            or (self._meets_turn(part.writes, client, footprint.counts) and holds("prepare_obeys_turns"))
+            or (self._claims([*read_set.counts, *part.writes]) and holds("prepare_sees_claims"))
+            or (self._meets_turn(part.writes, client, read_set.counts) and holds("prepare_obeys_turns"))
         ):
             return self, BUSY
-        if self._has_changed(footprint) and holds("prepare_checks"):
+        if self._has_changed(read_set) and holds("prepare_checks"):
             return self, CONFLICT
         prepared = self._replace(parts=self.parts | {id: part})
         return (prepared, DONE) if holds("prepare_keeps_turn") else prepared.release_turn(client)
 
-    def decide(self, client, id, ticket, has_other_parts, footprint, writes):
-        if ticket < self.horizon and holds("horizon"):
+    def decide(self, client, id, decider_version, has_other_parts, read_set, writes):
+        if decider_version < self.horizon and holds("horizon"):
             return self, TOO_OLD
-        if self._claims([*footprint.counts, *writes]) and holds("decide_sees_claims"):
+        if self._claims([*read_set.counts, *writes]) and holds("decide_sees_claims"):
             return self, BUSY
-        if self._meets_turn(writes, client, footprint.counts) and holds("decide_obeys_turns"):
+        if self._meets_turn(writes, client, read_set.counts) and holds("decide_obeys_turns"):
             return self, BUSY if holds("decide_never_waits") else WAIT
-        if self._has_changed(footprint):
+        if self._has_changed(read_set):
             return self, CONFLICT
         decisions = self.decisions | {id} if has_other_parts else self.decisions
         return self._end_part(id, True)._write(writes)._replace(decisions=decisions), DONE
@@ -169,10 +171,12 @@ class Group(NamedTuple):
             ended = ended._write({key: None for key in writes if isinstance(self.data.get(key), Expiring)})
         return ended._write(writes)
 
-    def resolve(self, id, ticket):
+    def resolve(self, id, decider_version):
         if id in self.decisions:
             return self, True
-        return self._replace(horizon=max(self.horizon, ticket + 1), version=max(self.version, ticket + 1)), False
+        return self._replace(
+            horizon=max(self.horizon, decider_version + 1), version=max(self.version, decider_version + 1)
+        ), False
 
     def forget(self, ids):
         return self._replace(decisions=self.decisions - ids), DONE

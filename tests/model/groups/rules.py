@@ -16,16 +16,18 @@ RULES = {
     "write_waits": Rule("A write waits for a claim.", "single_writes"),
     "commit_waits": Rule("A transaction within one group waits for a claim.", "local_transaction"),
     # Reading at one instant
-    "new_group_looks": Rule("After the first read in a group, the other groups are looked at again.", "audit"),
-    "later_read_looks": Rule("A later read in a group must be untouched since the first.", "later_read"),
-    "look_sees_claims": Rule("A look fails at another transaction's claim.", "audit"),
-    "look_sees_journal": Rule("A look does not pass if an absent key has come and gone.", "came_and_went"),
-    "whole_round": Rule("After a footprint has advanced, every group is looked at again.", "came_and_went"),
+    "new_group_validates": Rule("After the first read in a group, the other groups are validated again.", "audit"),
+    "later_read_validates": Rule("A later read in a group must be untouched since the first.", "later_read"),
+    "validation_sees_claims": Rule("A validation fails at another transaction's claim.", "audit"),
+    "validation_sees_journal": Rule("A validation does not pass if an absent key has come and gone.", "came_and_went"),
+    "whole_round": Rule("After a read set has advanced, every group is validated again.", "came_and_went"),
     # Committing
     "prepare_checks": Rule("PREPARE checks its group's reads.", "single_writes"),
     "prepare_sees_claims": Rule("PREPARE is refused at another transaction's claim.", "blind_rivals"),
     "decide_sees_claims": Rule("DECIDE is refused at another transaction's claim.", "decider_claimed"),
-    "looks_follow_prepares": Rule("Unclaimed reads are looked at after every PREPARE was answered.", "write_skew"),
+    "validation_follows_prepares": Rule(
+        "Unclaimed reads are validated after every PREPARE was answered.", "write_skew"
+    ),
     "short_form": Rule("The decider skips PREPARE only if all reads elsewhere are claimed.", "overtaken"),
     "all_prepared": Rule("DECIDE is sent only after every PREPARE has succeeded.", "single_reads"),
     "unknown_is_resolved": Rule("After an unanswered DECIDE, a client ends its parts as RESOLVE says.", "single_reads"),
@@ -39,8 +41,10 @@ RULES = {
     "decisions_first": Rule("Decisions are listed before parts.", "single_reads"),
     # Ranges
     "range_sees_claims": Rule("A range includes the claims on keys that do not exist yet.", "phantom"),
-    "range_sees_journal": Rule("A look at a range notices a key that has come and gone.", "range_came_and_went"),
-    "range_is_unclaimed": Rule("A range is looked at again even if all of its keys are written.", "range_emptied"),
+    "range_sees_journal": Rule(
+        "The validation of a range notices a key that has come and gone.", "range_came_and_went"
+    ),
+    "range_is_unclaimed": Rule("A range is validated again even if all of its keys are written.", "range_emptied"),
     # TTLs
     "expiry_skips_claims": Rule("A claimed key neither expires nor is evicted.", "expiry"),
     "finish_keeps_ttl": Rule("FINISH keeps a TTL that ran out under its claim.", "expiry"),
@@ -67,7 +71,9 @@ RULES = {
     ),
     "retake_all": Rule("Turns are released before the turn of another group is added.", "growing_turns", "stuck"),
     "decide_never_waits": Rule("DECIDE is refused at a turn, and does not wait.", "holder_and_rival", "stuck"),
-    "look_never_waits": Rule("A commit's look fails at a claim, and does not wait.", "persistent_skew", "stuck"),
+    "validation_never_waits": Rule(
+        "A commit's validation fails at a claim, and does not wait.", "persistent_skew", "stuck"
+    ),
     "finish_passes_turns": Rule("FINISH passes every turn.", "holder_and_rival", "stuck"),
     "finish_passes_brake": Rule("FINISH and DECIDE pass the brake.", "flush_beside_turns", "stuck"),
     "brake_ends": Rule(

@@ -352,7 +352,7 @@ def test_reads_that_share_rounds_are_linearizable(pool):
 def test_the_check_fails_if_a_caller_may_use_a_round_that_began_before_its_call(pool, monkeypatch):
     publish = _rounds.SharedRounds._publish
     monkeypatch.setattr(
-        _rounds.SharedRounds, "_publish", lambda self, ticket, index: publish(self, next(self._tickets), index)
+        _rounds.SharedRounds, "_publish", lambda self, sequence, index: publish(self, next(self._sequences), index)
     )
     wait_until(lambda: check(history_of_a_follower(pool)[0]).violation is not None, "a stale read")
 

@@ -6,7 +6,7 @@ import math
 import pytest
 
 from tenure._api import turns
-from tenure._api.covers import EXCLUSIVE, range_of_key
+from tenure._api.cross_group.turn_ranges import EXCLUSIVE, range_of_key
 from tenure._api.turns import Reads, Turn
 
 KEY = b"hot"

@@ -3,7 +3,7 @@
 import itertools
 
 from tenure._api.codec_python import encode_lock
-from tenure._api.covers import Cover, range_of_key, turn_name
+from tenure._api.cross_group.turn_ranges import TurnRanges, range_of_key, turn_name
 from tenure._redis.codec import encode
 from tenure._store import deduplication, locks, transaction
 
@@ -15,15 +15,15 @@ class Leader:
 
     def __init__(self, machine) -> None:
         self.machine, self.now_ms = machine, machine.now_ms() + 3_600_000
-        self.answers = {}  # by ticket, in the order in which they were given
+        self.answers = {}  # by waiter id, in the order in which they were given
         self._numbers = itertools.count(1)
 
     def offer(self, request: bytes, *, lane: int = UNORDERED_LANE) -> int:
-        ticket = deduplication.in_lane(next(self._numbers), lane)
-        if (answer := self.machine.offer(ticket, request, self.now_ms)) is not None:
-            self.answers[ticket] = answer
+        waiter_id = deduplication.in_lane(next(self._numbers), lane)
+        if (answer := self.machine.offer(waiter_id, request, self.now_ms)) is not None:
+            self.answers[waiter_id] = answer
         self.advance(0)
-        return ticket
+        return waiter_id
 
     def advance(self, by_ms: int) -> None:
         self.now_ms += by_ms
@@ -37,10 +37,10 @@ class Leader:
 
     def take(self, *covered, name=b"", ttl_ms=250, note=None):
         """Take a turn, and return its proof. `covered` are keys and ranges."""
-        cover = Cover(0).extended(range_of_key(one) if isinstance(one, bytes) else one for one in covered)
+        cover = TurnRanges(0).extended(range_of_key(one) if isinstance(one, bytes) else one for one in covered)
         name, holder = turn_name(name), next(self._numbers)
-        ticket = self.offer(encode_lock(locks.ACQUIRE, name, holder, ttl_ms, 0, note or cover.encode()))
-        return name, locks.decode(self.answers[ticket]), holder
+        waiter_id = self.offer(encode_lock(locks.ACQUIRE, name, holder, ttl_ms, 0, note or cover.encode()))
+        return name, locks.decode(self.answers[waiter_id]), holder
 
     def release(self, proof) -> None:
         self.offer(locks.encode(locks.RELEASE, proof[0], proof[2]))
@@ -48,5 +48,5 @@ class Leader:
     def commit(self, key: bytes, *proofs, reads=()) -> int:
         return self.offer(transaction.encode(0, 1 << 60, dict(reads), [], {key: (b"new", 0)}, proofs))
 
-    def status(self, ticket: int) -> int:
-        return transaction.decode(self.answers[ticket])[0]
+    def status(self, waiter_id: int) -> int:
+        return transaction.decode(self.answers[waiter_id])[0]

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from tests.unit.store.offering_leader import UNORDERED_LANE, Leader
 
 from tenure._api.codec_python import encode_lock
-from tenure._api.covers import MAX_COVER_BYTES, TURN_ENDED, Cover, range_of_key, turn_name
+from tenure._api.cross_group.turn_ranges import MAX_COVER_BYTES, TURN_ENDED, TurnRanges, range_of_key, turn_name
 from tenure._api.retries import mark_as_retry
 from tenure._memory.machine import PlainMachine
 from tenure._redis.codec import encode
@@ -29,9 +29,9 @@ def leader(request):
 
 @given(ranges, ranges, keys)
 def test_cover_has_exactly_the_keys_of_its_ranges(first, second, key):
-    cover = Cover(0).extended(first).extended(second)
+    cover = TurnRanges(0).extended(first).extended(second)
     is_read = any(low <= key and (end is None or key < end) for low, end in [*first, *second])
-    assert Cover.decode(cover.encode()).contains(key) == is_read
+    assert TurnRanges.decode(cover.encode()).contains(key) == is_read
     leader = Leader(CompiledMachine())
     leader.take(*first, *second)
     assert (leader.offer(encode([b"SET", key, b"v"])) not in leader.answers) == is_read
@@ -78,7 +78,7 @@ def test_moves_wait_if_they_change_a_covered_key(leader, command, waits):
 
 
 def test_ordinary_turn_delays_only_commits_that_have_read(leader):
-    proof = leader.take(note=Cover(0).extended([range_of_key(b"k")]).encode(is_exclusive=False))
+    proof = leader.take(note=TurnRanges(0).extended([range_of_key(b"k")]).encode(is_exclusive=False))
     assert not leader.waits("SET k v")
     assert leader.commit(b"k") in leader.answers
     commit = leader.commit(b"k", reads={b"k": True})
@@ -168,7 +168,7 @@ def test_only_the_commands_of_its_own_connection_wait_behind_a_write(leader, is_
     assert leader.answers.keys().isdisjoint([*pipeline, unordered])
     leader.release(proof)
     assert unordered in leader.answers
-    assert [ticket for ticket in leader.answers if ticket in pipeline] == pipeline
+    assert [waiter_id for waiter_id in leader.answers if waiter_id in pipeline] == pipeline
     assert leader.answers[pipeline[-1]] == b"$1\r\nv\r\n"
 
 
@@ -189,7 +189,7 @@ def test_too_many_waiting_writes_void_the_turns_that_exist_but_not_later_ones(le
     writes = [leader.command("INCR k", lane=lane) for _ in range(1000)]
     assert leader.answers.keys().isdisjoint(writes)
     writes.append(leader.command("INCR k", lane=lane))
-    assert [leader.answers.get(ticket) for ticket in writes] == [b":%d\r\n" % count for count in range(1, 1002)]
+    assert [leader.answers.get(waiter_id) for waiter_id in writes] == [b":%d\r\n" % count for count in range(1, 1002)]
     assert leader.answers.keys().isdisjoint(pops)
     assert not leader.waits("INCR k")
     leader.take(b"k", name=b"later")
@@ -226,7 +226,7 @@ def test_blocking_command_still_blocks_after_it_has_waited_for_a_turn(leader):
 def test_next_leader_enforces_an_inherited_turn():
     author = driver.Driver(KeyValueMachine(), 1 << 20)
     author.begin(driver.KINDS)
-    cover = Cover(0).extended([range_of_key(b"k")]).encode()
+    cover = TurnRanges(0).extended([range_of_key(b"k")]).encode()
     author.evaluate(1, encode_lock(locks.ACQUIRE, turn_name(b"k"), 1, 250, 0, cover), 1000)
     author.apply(author.take_entry())
     author.begin(driver.KINDS)
@@ -245,7 +245,7 @@ def test_reelected_leader_refuses_a_command_that_was_overtaken_under_another_lea
         for member in leaders:
             member.apply(entry)
     first.begin(driver.KINDS)
-    cover = Cover(0).extended([range_of_key(b"k")]).encode()
+    cover = TurnRanges(0).extended([range_of_key(b"k")]).encode()
     first.evaluate(1, encode_lock(locks.ACQUIRE, turn_name(b"k"), 1, 250, 0, cover), 1000)
     assert first.evaluate(2, encode([b"SET", b"k", b"v"]), 1000)[0] == driver.BLOCKED
     assert first.evaluate(3, forwarded(2), 1000)[0] == driver.MALFORMED

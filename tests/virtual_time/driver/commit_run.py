@@ -11,13 +11,13 @@ from tests.virtual_time.driver.faults import commits
 from tests.virtual_time.driver.findings import counts
 from tests.virtual_time.driver.random_run import RandomRun
 from tests.virtual_time.driver.request import Request
-from tests.virtual_time.driver.workloads import spans
+from tests.virtual_time.driver.workloads import cross_group
 from tests.virtual_time.driver.workloads.workload import WITH_SEVERAL_GROUPS
 from tests.virtual_time.driver.world import wait_until
 
 MOMENTS = [f"{side} {step}" for step in commits.STEP_NAMES for side in ("before", "after")]
 PLANS = list(itertools.product(dict.fromkeys(commits.STRIKES), MOMENTS))
-OTHER_WORKLOADS = (spans.Branches, spans.Twins, spans.Duties)
+OTHER_WORKLOADS = (cross_group.Branches, cross_group.Twins, cross_group.Duties)
 
 
 class CommitRun(RandomRun):
@@ -30,7 +30,7 @@ class CommitRun(RandomRun):
         self.is_gentle, self.longest_fault_s, self.busy_pause_s = False, 3, 0.1
 
     def _choose_workloads(self) -> None:
-        self.workloads = [spans.Transfers(self), self.random.choice(self.request.narrow(OTHER_WORKLOADS))(self)]
+        self.workloads = [cross_group.Transfers(self), self.random.choice(self.request.narrow(OTHER_WORKLOADS))(self)]
 
     def _choose_faults(self) -> None:
         self.faults = []

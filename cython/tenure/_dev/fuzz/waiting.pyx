@@ -20,7 +20,7 @@ from tenure._core.evaluation cimport EVALUATION_BLOCKED, EVALUATION_PAUSED
 from tenure._core.literals cimport append_literal
 from tenure._core.vec cimport Vec
 from tenure._store.compiled cimport (
-    DEDUP_LANGUAGE_BYTE, LANGUAGE_LOCK, LANGUAGE_SPAN, LANGUAGE_TRANSACTION, lane_request_number, pad_varint,
+    DEDUP_LANGUAGE_BYTE, LANGUAGE_LOCK, LANGUAGE_TWO_PHASE, LANGUAGE_TRANSACTION, lane_request_number, pad_varint,
 )
 from tenure._store.state.compiled cimport EFFECT_KIND_COUNT, has_claims, store_become_leader, store_new, store_release
 from tenure._store.tree.compiled cimport put_varint
@@ -47,7 +47,7 @@ cdef enum:
     LONGEST_TURN_MS = 2000
 
 cdef struct OfferedRequest:
-    uint64_t ticket
+    uint64_t waiter_id
     uint8_t lane
     bint may_block              # it can also wait for a list or a lock, and then the rest of its lane passes
     Vec[char] bytes
@@ -110,7 +110,7 @@ cdef const char* evaluate_offered(WaitingRun* run, size_t at) noexcept nogil:
     cdef size_t i
     run.answer.clear()
     cdef int code = evaluation.evaluate(
-        run.pair.leader, one.ticket, one.bytes.data, <uint32_t>one.bytes.size, run.now_ms, &run.answer)
+        run.pair.leader, one.waiter_id, one.bytes.data, <uint32_t>one.bytes.size, run.now_ms, &run.answer)
     if code == EVALUATION_PAUSED:
         return b"a short request pauses"
     if code == EVALUATION_BLOCKED:
@@ -124,14 +124,14 @@ cdef const char* evaluate_offered(WaitingRun* run, size_t at) noexcept nogil:
 
 cdef const char* retry_woken(WaitingRun* run) noexcept nogil:
     cdef const char* violation = NULL
-    cdef uint64_t ticket
+    cdef uint64_t waiter_id
     cdef size_t at
     while violation == NULL:
-        ticket = evaluation.next_woken_ticket(run.pair.leader, run.now_ms)
-        if ticket == 0:
+        waiter_id = evaluation.next_woken_waiter_id(run.pair.leader, run.now_ms)
+        if waiter_id == 0:
             break
         at = 0
-        while at < run.waiting.size and run.waiting.data[at].ticket != ticket:
+        while at < run.waiting.size and run.waiting.data[at].waiter_id != waiter_id:
             at += 1
         if at == run.waiting.size:
             return b"a request is woken that does not wait"
@@ -149,12 +149,12 @@ cdef const char* offer_request(
     cdef OfferedRequest one
     if kind == STEP_REQUEST:
         steps.at += size
-        if size == 0 or request[0] not in (LANGUAGE_TRANSACTION, LANGUAGE_LOCK, LANGUAGE_SPAN):
+        if size == 0 or request[0] not in (LANGUAGE_TRANSACTION, LANGUAGE_LOCK, LANGUAGE_TWO_PHASE):
             return NULL
     memset(&one, 0, sizeof(one))
     run.offered += 1
     one.lane = step >> STEP_LANE_SHIFT & 3
-    one.ticket = lane_request_number(run.offered, <uint64_t>one.lane if one.lane else <uint64_t>NO_LANE)
+    one.waiter_id = lane_request_number(run.offered, <uint64_t>one.lane if one.lane else <uint64_t>NO_LANE)
     one.may_block = kind == STEP_POP or (kind == STEP_REQUEST and request[0] == LANGUAGE_LOCK)
     if step & STEP_IS_NUMBERED:
         append_request_number(&one.bytes, run.offered, step)
@@ -181,7 +181,7 @@ cdef const char* run_waiting_steps(WaitingRun* run, Cursor* steps, uint64_t* acc
         elif step & STEP_KIND_MASK != STEP_GIVE_UP:
             violation = offer_request(run, step, argument, steps, accepted)
         elif argument < run.waiting.size:
-            evaluation.cancel_blocked(run.pair.leader, run.waiting.data[argument].ticket)
+            evaluation.cancel_blocked(run.pair.leader, run.waiting.data[argument].waiter_id)
             forget_request(run, argument)
         if violation == NULL:
             violation = retry_woken(run)

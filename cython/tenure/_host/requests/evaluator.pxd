@@ -22,7 +22,7 @@ cdef enum:
     OUTCOME_DROPPED = 110
 
 cdef struct Request:
-    uint64_t ticket             # identifies the request; increases in order of arrival
+    uint64_t waiter_id             # identifies the request; increases in order of arrival
     Blob* request
     Caller caller
 
@@ -51,7 +51,7 @@ cdef struct Evaluator:
     const Evaluation* machine       # the state machine's functions; each takes `member.machine.self`
     uint64_t term                   # the term in which this member leads and evaluates requests; 0 while not evaluating
     MemberBuilds builds             # which kinds of store changes the members' versions can apply; the host updates this
-    uint64_t last_ticket
+    uint64_t last_waiter_id
     # The index of the last entry that this evaluator logged in `term`. Until it logs one, the index that was applied
     # when evaluation began, which covers the entries inherited from earlier terms.
     uint64_t last_logged_index

@@ -262,7 +262,7 @@ cdef int end_command(RunningRequest* running) noexcept nogil:
 
 
 cdef int evaluate_command(
-        Store* store, uint64_t ticket, Reader* r, int32_t protocol, int64_t now_ms, Vec[char]* answer) noexcept nogil:
+        Store* store, uint64_t waiter_id, Reader* r, int32_t protocol, int64_t now_ms, Vec[char]* answer) noexcept nogil:
     cdef RunningRequest running
     cdef Call* c = &running.call
     cdef int code
@@ -277,7 +277,7 @@ cdef int evaluate_command(
         answer.clear()          # a session command, or more than one command
     elif c.command != NULL:
         c.protocol = protocol
-        c.ticket = ticket
+        c.waiter_id = waiter_id
         c.pausable = True
         execute_atomic_write(c, store, now_ms)
         if c.resume != NULL and save_paused_request(store, &running):
@@ -496,7 +496,7 @@ cdef int reply_watch_versions(Store* store, Reader* r, int64_t now_ms, Vec[char]
 
 
 cdef int evaluate_request(
-        Store* store, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil:
+        Store* store, uint64_t waiter_id, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil:
     cdef Reader r
     cdef int32_t protocol
     if size < 2:
@@ -509,7 +509,7 @@ cdef int evaluate_request(
         return reply_watch_versions(store, &r, now_ms, answer)
     if request[1] & IS_TRANSACTION:
         return limit_reply_size(store, evaluate_transaction(store, &r, protocol, now_ms, answer), answer)
-    return limit_reply_size(store, evaluate_command(store, ticket, &r, protocol, now_ms, answer), answer)
+    return limit_reply_size(store, evaluate_command(store, waiter_id, &r, protocol, now_ms, answer), answer)
 
 
 cdef Language language

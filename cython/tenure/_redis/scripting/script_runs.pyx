@@ -205,7 +205,7 @@ cdef void run_script(
     i.inner_call.protocol = 2
     i.inner_call.reply = &i.reply
     i.inner_call.pausable = False
-    i.inner_call.ticket = 0     # commands in a script never block
+    i.inner_call.waiter_id = 0     # commands in a script never block
     i.call = c
     lua.rawgeti(i.thread, LUA_REGISTRY, i.run_reference)
     run_slice(c, i)

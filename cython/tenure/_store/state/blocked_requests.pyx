@@ -1,4 +1,4 @@
-"""Keeps blocked requests in order of ticket, of key and of deadline, and finds those that a write wakes."""
+"""Keeps blocked requests in order of waiter id, of key and of deadline, and finds those that a write wakes."""
 
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
@@ -13,7 +13,7 @@ cdef enum:
     # duplicate only costs a retry.
     RECENT_SIGNALS = 32
 
-# A special value of `Signal.last_visited_ticket`: the key has no waiter left to retry. Such signals precede all others in
+# A special value of `Signal.last_visited_waiter_id`: the key has no waiter left to retry. Such signals precede all others in
 # `BlockedRequests.signals`.
 cdef uint64_t SIGNAL_DONE = UINT64_MAX
 
@@ -24,7 +24,7 @@ cdef inline Waiter* waiter_at(const TreapNode* node) noexcept nogil:
 
 cdef void link_waiter(Treap* tree, WaitedKey* entry, Waiter* waiter, uint64_t major, uint32_t key_index) noexcept nogil:
     entry.waiter, entry.key_index = waiter, key_index
-    treap_insert(tree, &entry.node, major, waiter.ticket)
+    treap_insert(tree, &entry.node, major, waiter.waiter_id)
 
 
 cdef Key append_key_copy(Vec[char]* out, Key bytes) noexcept nogil:
@@ -59,19 +59,19 @@ cdef Waiter* waiter_new(const Key* keys, uint32_t count, Key note) noexcept nogi
 
 
 cdef Waiter* blocked_add(
-        BlockedRequests* w, uint64_t ticket, int64_t until_ms, bint wake_on_delete, uint32_t database, const Key* keys,
+        BlockedRequests* w, uint64_t waiter_id, int64_t until_ms, bint wake_on_delete, uint32_t database, const Key* keys,
         uint32_t count, Key note) noexcept nogil:
     cdef Waiter* waiter = waiter_new(keys, count, note)
     cdef uint32_t i
     if waiter == NULL:
         return NULL
-    waiter.ticket = ticket
+    waiter.waiter_id = waiter_id
     waiter.deadline_ms = until_ms
     waiter.wake_on_delete = wake_on_delete
     waiter.database = database
     for i in range(count):
         link_waiter(&w.keys, &waiter.by_key[i], waiter, digest_bytes(keys[i].bytes, keys[i].size, database), i)
-    link_waiter(&w.waiters, &waiter.by_ticket, waiter, ticket, 0)
+    link_waiter(&w.waiters, &waiter.by_waiter_id, waiter, waiter_id, 0)
     link_waiter(&w.deadlines, &waiter.by_deadline, waiter, <uint64_t>max(until_ms, <int64_t>0), 0)
     w.wake_on_delete += wake_on_delete
     return waiter
@@ -85,8 +85,8 @@ cdef void blocked_hold(BlockedRequests* w, Waiter* waiter, uint64_t lane) noexce
         link_waiter(&w.keys, &waiter.by_lane, waiter, lane, LANE_KEY_INDEX)
 
 
-cdef void blocked_set_id(BlockedRequests* w, uint64_t ticket, uint64_t id) noexcept nogil:
-    cdef Waiter* waiter = waiter_at(treap_find(&w.waiters, ticket, 0))
+cdef void blocked_set_id(BlockedRequests* w, uint64_t waiter_id, uint64_t id) noexcept nogil:
+    cdef Waiter* waiter = waiter_at(treap_find(&w.waiters, waiter_id, 0))
     if waiter != NULL and waiter.id == 0:
         waiter.id = id
         link_waiter(&w.keys, &waiter.by_id, waiter, id, ID_KEY_INDEX)
@@ -102,22 +102,22 @@ cdef Waiter* remove_waiter(BlockedRequests* w, Waiter* waiter) noexcept nogil:
     if waiter.lane:
         treap_remove(&w.keys, &waiter.by_lane.node)
         blocked_signal(w, waiter.lane)
-    treap_remove(&w.waiters, &waiter.by_ticket.node)
+    treap_remove(&w.waiters, &waiter.by_waiter_id.node)
     treap_remove(&w.deadlines, &waiter.by_deadline.node)
     w.held_count -= waiter.is_held
     w.wake_on_delete -= waiter.wake_on_delete
     return waiter
 
 
-cdef void blocked_remove(BlockedRequests* w, uint64_t ticket) noexcept nogil:
-    cdef Waiter* waiter = waiter_at(treap_find(&w.waiters, ticket, 0))
+cdef void blocked_remove(BlockedRequests* w, uint64_t waiter_id) noexcept nogil:
+    cdef Waiter* waiter = waiter_at(treap_find(&w.waiters, waiter_id, 0))
     if waiter != NULL:
         free(remove_waiter(w, waiter))
 
 
 cdef void mark_as_timed_out(BlockedRequests* w, Waiter* waiter) noexcept nogil:
     treap_remove(&w.deadlines, &waiter.by_deadline.node)
-    treap_insert(&w.deadlines, &waiter.by_deadline.node, 0, waiter.ticket)
+    treap_insert(&w.deadlines, &waiter.by_deadline.node, 0, waiter.waiter_id)
 
 
 cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key note) noexcept nogil:
@@ -127,7 +127,7 @@ cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key n
         if waiter.note.size == note.size and memcmp(waiter.note.bytes, note.bytes, note.size) == 0:
             waiter.deadline_ms = WITHDRAWN_DEADLINE
             mark_as_timed_out(w, waiter)
-        waiter = waiter_at(treap_find(&w.keys, digest, waiter.ticket + 1))
+        waiter = waiter_at(treap_find(&w.keys, digest, waiter.waiter_id + 1))
 
 
 cdef void blocked_clear(BlockedRequests* w) noexcept nogil:
@@ -160,7 +160,7 @@ cdef Signal* first_signal(BlockedRequests* w) noexcept nogil:
     cdef size_t low = 0, high = w.signals.size - 1, middle
     while low < high:
         middle = (low + high) // 2
-        if w.signals.data[middle].last_visited_ticket == SIGNAL_DONE:
+        if w.signals.data[middle].last_visited_waiter_id == SIGNAL_DONE:
             low = middle + 1
         else:
             high = middle
@@ -173,11 +173,11 @@ cdef void blocked_signal(BlockedRequests* w, uint64_t digest) noexcept nogil:
     if treap_find(&w.keys, digest, 0) == NULL:
         return
     for i in range(w.signals.size - min(w.signals.size, <size_t>RECENT_SIGNALS), w.signals.size):
-        if w.signals.data[i].digest == digest and w.signals.data[i].last_visited_ticket != SIGNAL_DONE:
-            w.signals.data[i].last_visited_ticket = 0
+        if w.signals.data[i].digest == digest and w.signals.data[i].last_visited_waiter_id != SIGNAL_DONE:
+            w.signals.data[i].last_visited_waiter_id = 0
             return
     fresh.digest = digest
-    fresh.last_visited_ticket = 0
+    fresh.last_visited_waiter_id = 0
     w.signals.push(fresh)
 
 
@@ -201,7 +201,7 @@ cdef const WaitedKey* blocked_next_signalled(BlockedRequests* w) noexcept nogil:
     cdef const WaitedKey* one
     while w.signals.size:
         signal = first_signal(w)
-        one = <const WaitedKey*>treap_find(&w.keys, signal.digest, signal.last_visited_ticket + 1)
+        one = <const WaitedKey*>treap_find(&w.keys, signal.digest, signal.last_visited_waiter_id + 1)
         if one != NULL and (one.key_index != LANE_KEY_INDEX or (
                 one.waiter.key_count == 0 and one.waiter == blocked_first_in_lane(w, signal.digest))):
             return one
@@ -213,7 +213,7 @@ cdef uint64_t begin_retry(BlockedRequests* w, Waiter* waiter, bint timed_out) no
     free(w.retrying)
     w.retrying = remove_waiter(w, waiter)
     w.timed_out = timed_out
-    return waiter.ticket
+    return waiter.waiter_id
 
 
 cdef uint64_t blocked_retry(BlockedRequests* w, const WaitedKey* key) noexcept nogil:
@@ -222,12 +222,12 @@ cdef uint64_t blocked_retry(BlockedRequests* w, const WaitedKey* key) noexcept n
 
 
 cdef void blocked_skip(BlockedRequests* w, const WaitedKey* key) noexcept nogil:
-    first_signal(w).last_visited_ticket = key.waiter.ticket
+    first_signal(w).last_visited_waiter_id = key.waiter.waiter_id
 
 
 cdef void blocked_drop_signal(BlockedRequests* w) noexcept nogil:
-    first_signal(w).last_visited_ticket = SIGNAL_DONE
-    if w.signals.data[w.signals.size - 1].last_visited_ticket == SIGNAL_DONE:
+    first_signal(w).last_visited_waiter_id = SIGNAL_DONE
+    if w.signals.data[w.signals.size - 1].last_visited_waiter_id == SIGNAL_DONE:
         w.signals.clear()
 
 
@@ -242,5 +242,5 @@ cdef uint64_t blocked_retry_timed_out(BlockedRequests* w, int64_t now_ms) noexce
     return begin_retry(w, waiter, True) if waiter != NULL else 0
 
 
-cdef const Waiter* blocked_find_retrying(const BlockedRequests* w, uint64_t ticket) noexcept nogil:
-    return w.retrying if w.retrying != NULL and w.retrying.ticket == ticket else NULL
+cdef const Waiter* blocked_find_retrying(const BlockedRequests* w, uint64_t waiter_id) noexcept nogil:
+    return w.retrying if w.retrying != NULL and w.retrying.waiter_id == waiter_id else NULL

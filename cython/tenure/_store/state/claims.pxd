@@ -1,4 +1,4 @@
-# A *claim* marks a key of database 0 that a transaction over groups is about to write (_store/spans.pyx).
+# A *claim* marks a key of database 0 that a transaction over groups is about to write (_store/two_phase_commit.pyx).
 #
 # Nobody else reads, changes, expires or evicts a claimed key, whether or not the key exists. That holds even before the
 # transaction is decided, because its client may already have placed it in the order of all transactions. See

@@ -10,4 +10,4 @@ include "reading.pyx"            # looks up keys in a committed state
 include "held_state.pyx"         # snapshots for Python
 include "attached.pyx"           # reads from another process
 include "watching.pyx"           # reports changes to Python
-include "footprints.pyx"         # whether what a client has read still holds
+include "read_sets.pyx"         # whether what a client has read still holds

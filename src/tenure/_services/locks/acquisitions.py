@@ -18,7 +18,7 @@ from tenure._api import problems
 from tenure._api.activity import activity_of, count
 from tenure._api.codec import locks
 from tenure._api.commands import checked_ttl_ms, duration_ms, is_unrecognized, store_full
-from tenure._api.covers import TURN_PREFIX
+from tenure._api.cross_group.turn_ranges import TURN_PREFIX
 from tenure._api.holders import own_note
 from tenure._api.lock_names import EPHEMERAL_PREFIX, ROLE_PREFIX, SEMAPHORE_PREFIX, split_stored_name
 from tenure._api.retries import mark_as_retry

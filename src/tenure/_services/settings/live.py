@@ -18,9 +18,10 @@ from functools import partial
 from typing import Any, NamedTuple
 lazy from collections.abc import Callable, Mapping
 
-from tenure._api import instants, own_writes, problems, reads
+from tenure._api import own_writes, problems, reads
 from tenure._api.codec import SettingsCell, read_from
 from tenure._api.commands import deadline_after
+from tenure._api.cross_group import consistent_reads
 from tenure._api.groups import Groups
 from tenure._api.snapshots import span
 from tenure._api.watching.watch import new_subscription
@@ -462,7 +463,7 @@ class LiveSettings(SettingsCell):
             return self._to_stored_values(*await reads.range_async(self._backend, *bounds, timeout_s, keys))
         names = None if self._builder.names is None else {*self._builder.names, *self._missing_separator.names}
         followed = None if names is None else [self.prefix + name.encode(errors="replace") for name in names]
-        listed = await instants.range_async(self._groups, bounds, deadline_after(timeout_s), keys, followed)
+        listed = await consistent_reads.range_async(self._groups, bounds, deadline_after(timeout_s), keys, followed)
         return self._to_stored_values(*listed)
 
     def _touch_keys(self, stored: Stored) -> bool:

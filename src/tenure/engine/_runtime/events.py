@@ -92,7 +92,7 @@ class Leadership:
         self._follow = follow
         self._lock = new_mutex()
         self._callbacks: dict[int, Callable[[], None]] = {}
-        self._tickets = itertools.count()
+        self._callback_ids = itertools.count()
         self._led_term = 0  # the current term while this member is the leader, otherwise 0
         self.watch = LeadershipWatch()
         self._hung_index = 0
@@ -102,13 +102,13 @@ class Leadership:
 
     def register(self, fn: Callable[[], None]) -> Callable[[], None]:
         """Call `fn` after each loss of leadership. Returns an idempotent function that unregisters it."""
-        ticket = next(self._tickets)
+        callback_id = next(self._callback_ids)
         with self._lock:
-            self._callbacks[ticket] = fn
+            self._callbacks[callback_id] = fn
 
         def deregister() -> None:
             with self._lock:
-                self._callbacks.pop(ticket, None)
+                self._callbacks.pop(callback_id, None)
 
         return deregister
 
@@ -225,10 +225,10 @@ class Leadership:
             extra={"event": "leader_lost", "member": member, "term": term, "group": self._group},
         )
         with self._lock:
-            tickets = list(self._callbacks)
-        for ticket in tickets:
+            callback_ids = list(self._callbacks)
+        for callback_id in callback_ids:
             with self._lock:
-                fn = self._callbacks.get(ticket)  # an earlier callback may have unregistered it
+                fn = self._callbacks.get(callback_id)  # an earlier callback may have unregistered it
             if fn is None:
                 continue
             try:

@@ -15,7 +15,7 @@ lazy from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mappi
 from tenure._host.python.host_core import DELIVER
 from tenure._process.background import background
 from tenure._store.views.held_state import Snapshot
-from tenure._wire import spans
+from tenure._wire import two_phase_commit
 from tenure.engine._runtime.submissions import DELIVER_ONCE
 from tenure.engine.protocol import Notice
 from tenure.errors import TenureError
@@ -33,7 +33,7 @@ FOLLOWER_DELAY_MS = 500  # followers resolve parts too, because another thread m
 IN_DOUBT_MS = 5000  # the age at which a part causes a notice
 MAX_NAMED_IDS = 5
 IDS_PER_FORGET = 500
-PREFIXES = (spans.PART_PREFIX, spans.DECISION_PREFIX)
+PREFIXES = (two_phase_commit.PART_PREFIX, two_phase_commit.DECISION_PREFIX)
 
 
 class LocalGroup(NamedTuple):
@@ -117,30 +117,36 @@ class Resolver:
                 if age_ms(state, part) >= part.timeout_ms + delay_ms and (number, id) not in self._tasks:
                     self._start(number, id, self._resolve(number, id, part))
             if sweeps and leads and (number, b"") not in self._tasks:
-                self._start(number, b"", self._sweep(number, dict(records_of(state, spans.DECISION_PREFIX))))
+                self._start(number, b"", self._sweep(number, dict(records_of(state, two_phase_commit.DECISION_PREFIX))))
         return bool(states)
 
     def _start(self, number: int, id: bytes, work: Coroutine[None, None, None]) -> None:
         task = self._tasks[number, id] = background().spawn(work)
         task.add_done_callback(lambda _: self._tasks.pop((number, id)))
 
-    async def _resolve(self, number: int, id: bytes, part: spans.PartHeader) -> None:
-        if reply := await self._send(part.decider, spans.encode(spans.RESOLVE, id, part.ticket)):
-            await self._send(number, spans.encode(spans.FINISH, id, spans.decode(reply).number))
+    async def _resolve(self, number: int, id: bytes, part: two_phase_commit.PartHeader) -> None:
+        if reply := await self._send(
+            part.decider, two_phase_commit.encode(two_phase_commit.RESOLVE, id, part.decider_version)
+        ):
+            await self._send(
+                number, two_phase_commit.encode(two_phase_commit.FINISH, id, two_phase_commit.decode(reply).number)
+            )
 
     async def _sweep(self, number: int, decisions: Mapping[bytes, bytes]) -> None:
         """Forget the decisions whose parts are gone. They were read before this asks, so no part is still to come."""
-        groups_of = {id: spans.decode_decision(value) for id, value in decisions.items()}
+        groups_of = {id: two_phase_commit.decode_decision(value) for id, value in decisions.items()}
         asked = sorted(set().union(*groups_of.values()))
-        replies = await asyncio.gather(*(self._send(group, spans.LIST_REQUEST) for group in asked))
-        prepared = {group: spans.decode_list(reply) for group, reply in zip(asked, replies, strict=True) if reply}
+        replies = await asyncio.gather(*(self._send(group, two_phase_commit.LIST_REQUEST) for group in asked))
+        prepared = {
+            group: two_phase_commit.decode_list(reply) for group, reply in zip(asked, replies, strict=True) if reply
+        }
         finished = [
             id
             for id, groups in groups_of.items()
             if all(group in prepared and id not in prepared[group] for group in groups)
         ]
         for ids in batched(finished, IDS_PER_FORGET, strict=False):
-            if not await self._send(number, spans.encode_forget(ids)):
+            if not await self._send(number, two_phase_commit.encode_forget(ids)):
                 return
 
     async def _send(self, number: int, request: bytes) -> bytes | None:
@@ -151,7 +157,7 @@ class Resolver:
                 reply = await group.calls.write_async(DELIVER, request, DELIVER_ONCE, STEP_TIMEOUT_S)
             elif self.send_elsewhere is not None:
                 reply = await self.send_elsewhere(number, request, STEP_TIMEOUT_S)
-        return reply if reply and spans.decode(reply).status == spans.Status.DONE else None
+        return reply if reply and two_phase_commit.decode(reply).status == two_phase_commit.Status.DONE else None
 
 
 def name_transactions(ids: list[bytes]) -> str:
@@ -162,7 +168,7 @@ def name_transactions(ids: list[bytes]) -> str:
 
 
 def bounds_of(prefix: bytes) -> tuple[bytes, bytes]:
-    return prefix, prefix + b"\xff" * (spans.ID_BYTES + 1)
+    return prefix, prefix + b"\xff" * (two_phase_commit.ID_BYTES + 1)
 
 
 def records_of(state: Snapshot, prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
@@ -174,9 +180,9 @@ def records_of(state: Snapshot, prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
         yield from ((key.removeprefix(prefix), value) for key, value in pairs)
 
 
-def parts_of(state: Snapshot) -> Iterator[tuple[bytes, spans.PartHeader]]:
-    return ((id, spans.decode_part(value)) for id, value in records_of(state, spans.PART_PREFIX))
+def parts_of(state: Snapshot) -> Iterator[tuple[bytes, two_phase_commit.PartHeader]]:
+    return ((id, two_phase_commit.decode_part(value)) for id, value in records_of(state, two_phase_commit.PART_PREFIX))
 
 
-def age_ms(state: Snapshot, part: spans.PartHeader) -> int:
+def age_ms(state: Snapshot, part: two_phase_commit.PartHeader) -> int:
     return state.now_ms - part.prepared_ms

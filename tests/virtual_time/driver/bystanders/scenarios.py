@@ -13,7 +13,7 @@ from tests.virtual_time.driver.bystanders.scene import SAMPLES, Scene, compare, 
 from tests.virtual_time.driver.findings import counts, note, violation
 from tests.virtual_time.driver.request import Request
 from tests.virtual_time.driver.served import GROUPS
-from tests.virtual_time.driver.workloads.spans import key_in
+from tests.virtual_time.driver.workloads.cross_group import key_in
 from tests.virtual_time.driver.world import MILLISECOND
 
 from tenure import errors

@@ -12,7 +12,7 @@ from tests.virtual_time.driver.findings import Abandoned, counts, note, violatio
 from tests.virtual_time.driver.machine import Machine
 from tests.virtual_time.driver.random_run import REMOTE_CLIENT_NODES
 from tests.virtual_time.driver.served import GROUPS
-from tests.virtual_time.driver.workloads.spans import key_in
+from tests.virtual_time.driver.workloads.cross_group import key_in
 from tests.virtual_time.driver.workloads.workload import WITH_SEVERAL_GROUPS
 from tests.virtual_time.driver.world import MICROSECOND, wait_until
 

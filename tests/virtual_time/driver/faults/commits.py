@@ -10,15 +10,15 @@ from tests.virtual_time.driver.faults.comparisons import cut_power_at_once, kill
 from tests.virtual_time.driver.findings import counts, note
 from tests.virtual_time.driver.workloads.workload import WITH_SEVERAL_GROUPS
 
-from tenure._api import spans as client
+from tenure._api.cross_group import two_phase_commit as client
 from tenure._remote.backend import RemoteBackend
-from tenure._wire import spans
+from tenure._wire import two_phase_commit
 from tenure.coordinator._backend import MemberBackend
 from tenure.engine import State
 from tenure.engine._runtime.resolver import Resolver
 
 LONGEST_WAIT_S = 5
-STEPS = {getattr(spans, name): name for name in ("PREPARE", "DECIDE", "FINISH", "RESOLVE", "LIST", "FORGET")}
+STEPS = {getattr(two_phase_commit, name): name for name in ("PREPARE", "DECIDE", "FINISH", "RESOLVE", "LIST", "FORGET")}
 CLIENT_STEPS = ("PREPARE", "look", "DECIDE", "FINISH")
 STEP_NAMES = (*STEPS.values(), "look")
 STRIKES = (
@@ -58,7 +58,7 @@ def set_trap(owner, name: str, step_of) -> None:
 
 
 def step_of_request(request: bytes) -> str | None:
-    return STEPS.get(request[1]) if request[0] == spans.LANGUAGE else None
+    return STEPS.get(request[1]) if request[0] == two_phase_commit.LANGUAGE else None
 
 
 for owner, method in itertools.product((MemberBackend, RemoteBackend), ("send", "send_async")):

@@ -2,7 +2,8 @@
 
 from tests.virtual_time.driver.planted.planting import instead_of
 
-from tenure._api import instants, versions
+from tenure._api import versions
+from tenure._api.cross_group import consistent_reads
 from tenure._api.watching import merged, watch
 from tenure._api.watching.merged import MergedSubscription
 
@@ -38,6 +39,6 @@ def resume_at_any_cursor(new_subscription, *arguments):
     return subscription
 
 
-@instead_of(instants, "find_instant")
+@instead_of(consistent_reads, "find_instant")
 async def read_groups_apart(find_instant, *arguments, **options):
     return {}

@@ -3,7 +3,7 @@
 from tests.virtual_time.driver.planted.planting import instead_of
 
 from tenure._api import commits, turns
-from tenure._api.covers import Cover
+from tenure._api.cross_group.turn_ranges import TurnRanges
 from tenure._api.inheritance import Inheritance
 from tenure._api.turns import SHORTEST_S, Ration, Turn
 from tenure._remote import backend
@@ -30,7 +30,7 @@ def commit_without_the_turn(proofs, required, turn):
     return proofs(required, None)
 
 
-@instead_of(Cover, "encode")
+@instead_of(TurnRanges, "encode")
 def make_every_turn_exclusive(encode, cover, *, is_exclusive):
     return encode(cover, is_exclusive=True)
 

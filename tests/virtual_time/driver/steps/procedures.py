@@ -12,7 +12,7 @@ from tests.virtual_time.driver.steps import backups, repairs
 from tests.virtual_time.driver.steps.faults import FAULTS
 from tests.virtual_time.driver.steps.host import Host
 from tests.virtual_time.driver.steps.trial import Trial
-from tests.virtual_time.driver.workloads.spans import Transfers
+from tests.virtual_time.driver.workloads.cross_group import Transfers
 from tests.virtual_time.driver.world import SECOND, Step, now, wait_until
 
 from tenure._api.waits import run_blocking

@@ -9,7 +9,7 @@ from tests.virtual_time.driver import threads
 from tests.virtual_time.driver.clients import result_of
 from tests.virtual_time.driver.findings import counts, violation
 from tests.virtual_time.driver.served import GROUPS
-from tests.virtual_time.driver.workloads.spans import key_in
+from tests.virtual_time.driver.workloads.cross_group import key_in
 from tests.virtual_time.driver.workloads.workload import WITH_SEVERAL_GROUPS, Workload
 from tests.virtual_time.driver.world import SECOND, now, wait_until
 

@@ -1,4 +1,4 @@
-"""Compares what a client has read with a later state, and with the journal in between. See `footprints.pxd`."""
+"""Compares what a client has read with a later state, and with the journal in between. See `read_sets.pxd`."""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
@@ -20,17 +20,17 @@ cdef extern from "<algorithm>" namespace "std" nogil:
 
 cdef enum:
     NO_UPPER_BOUND = 0
-    # A look gives up on the journal after this many comparisons with ranges. The client's next look begins at a later version.
+    # Validation gives up on the journal after this many comparisons with ranges. The next one begins at a later version.
     MAX_RANGE_COMPARISONS = 1 << 21
 
-cdef struct FootprintIndex:
-    Vec[uint64_t] digests       # those of the keys, sorted. A collision only causes another look.
-    FootprintWalk ranges        # positioned after the last key
+cdef struct ReadSetIndex:
+    Vec[uint64_t] digests       # those of the keys, sorted. A collision only causes another validation.
+    ReadSetWalk ranges        # positioned after the last key
     uint64_t comparisons
 
 
-cdef FootprintWalk walk_footprint(Reader r) noexcept nogil:
-    cdef FootprintWalk w
+cdef ReadSetWalk walk_read_set(Reader r) noexcept nogil:
+    cdef ReadSetWalk w
     memset(&w, 0, sizeof(w))
     w.reader = r
     w.version = decode_varint(&w.reader)
@@ -38,7 +38,7 @@ cdef FootprintWalk walk_footprint(Reader r) noexcept nogil:
     return w
 
 
-cdef bint next_footprint_read(FootprintWalk* w) noexcept nogil:
+cdef bint next_read_set_read(ReadSetWalk* w) noexcept nogil:
     if w.remaining == 0 and not w.is_range:
         w.is_range = True
         w.remaining = decode_varint(&w.reader)
@@ -125,11 +125,11 @@ cdef uint64_t count_unchanged_reads(
     return unchanged
 
 
-cdef const Item* find_footprint_claim(const char* base, const Root* root, Reader r, Key own, int64_t* position) noexcept nogil:
-    cdef FootprintWalk w = walk_footprint(r)
+cdef const Item* find_read_set_claim(const char* base, const Root* root, Reader r, Key own, int64_t* position) noexcept nogil:
+    cdef ReadSetWalk w = walk_read_set(r)
     cdef const Item* claim
     position[0] = 0
-    while has_claims(root) and next_footprint_read(&w):
+    while has_claims(root) and next_read_set_read(&w):
         claim = find_claim_in_range(base, root, w.first, w.end, own) if w.is_range else find_claim(base, root, w.first)
         if claim != NULL and not is_claim_of(claim, own):
             return claim
@@ -140,19 +140,19 @@ cdef const Item* find_footprint_claim(const char* base, const Root* root, Reader
 
 # ----------------------------------------------------------------------------------------------------------- the journal
 
-cdef bint is_in_footprint(FootprintIndex* index, Key key) noexcept nogil:
-    cdef FootprintWalk w = index.ranges
+cdef bint is_in_read_set(ReadSetIndex* index, Key key) noexcept nogil:
+    cdef ReadSetWalk w = index.ranges
     if binary_search(index.digests.data, index.digests.data + index.digests.size, digest_bytes(key.bytes, key.size, 0)):
         return True
-    while next_footprint_read(&w):
+    while next_read_set_read(&w):
         index.comparisons += 1
         if key_compare(key, w.first) >= 0 and (w.end.bytes == NULL or key_compare(key, w.end) < 0):
             return True
     return index.comparisons > MAX_RANGE_COMPARISONS
 
 
-cdef Activity activity_of_change(const Root* root, FootprintIndex* index, const KeyChange* one) noexcept nogil:
-    if one.version > root.version or not is_in_footprint(index, one.key):
+cdef Activity activity_of_change(const Root* root, ReadSetIndex* index, const KeyChange* one) noexcept nogil:
+    if one.version > root.version or not is_in_read_set(index, one.key):
         return ACTIVITY_NONE
     if index.comparisons <= MAX_RANGE_COMPARISONS and (
             starts_with_literal(one.key.bytes, one.key.size, b"tenure:")
@@ -161,15 +161,15 @@ cdef Activity activity_of_change(const Root* root, FootprintIndex* index, const 
     return ACTIVITY_ANY
 
 
-cdef Activity activity_in_journal(const Root* root, const Journal* journal, FootprintWalk reads) noexcept nogil:
+cdef Activity activity_in_journal(const Root* root, const Journal* journal, ReadSetWalk reads) noexcept nogil:
     cdef Activity activity = ACTIVITY_NONE
-    cdef FootprintIndex index
+    cdef ReadSetIndex index
     cdef Watch w
     cdef size_t i
     memset(&index, 0, sizeof(index))
     memset(&w, 0, sizeof(w))
     w.journal, w.version, w.changes_seen, w.first = journal, reads.version, ALL_CHANGES, Key(b"", 0)
-    while reads.remaining and next_footprint_read(&reads):
+    while reads.remaining and next_read_set_read(&reads):
         if not index.digests.push(digest_bytes(reads.first.bytes, reads.first.size, 0)):
             activity = ACTIVITY_ANY
     index.ranges = reads
@@ -185,34 +185,34 @@ cdef Activity activity_in_journal(const Root* root, const Journal* journal, Foot
     return activity
 
 
-cdef bint has_only_present_keys(FootprintWalk w) noexcept nogil:
-    while next_footprint_read(&w):
+cdef bint has_only_present_keys(ReadSetWalk w) noexcept nogil:
+    while next_read_set_read(&w):
         if w.is_range or w.count == 0:
             return False
     return True
 
 
-cdef Look look_at_footprint(const char* base, const Root* root, const Journal* journal, Reader* r) noexcept nogil:
+cdef Validation validate_read_set(const char* base, const Root* root, const Journal* journal, Reader* r) noexcept nogil:
     cdef Reader start = r[0]
-    cdef FootprintWalk reads = walk_footprint(start)
+    cdef ReadSetWalk reads = walk_read_set(start)
     cdef bint changed = False
     cdef uint64_t position = count_unchanged_reads(base, root, 0, r, &changed)
-    cdef Look look = Look(<int64_t>position if changed else -1, -1, ACTIVITY_NONE)
+    cdef Validation result = Validation(<int64_t>position if changed else -1, -1, ACTIVITY_NONE)
     decode_varint(r)            # the number of writes
-    find_footprint_claim(base, root, start, Key(r.at, <uint32_t>(r.end - r.at)), &look.claimed)
+    find_read_set_claim(base, root, start, Key(r.at, <uint32_t>(r.end - r.at)), &result.claimed)
     # The version of a key that exists shows whether it was touched, however much the journal has forgotten.
     if not r.failed and reads.version != root.version and (changed or not has_only_present_keys(reads)):
-        look.activity = ACTIVITY_ANY if journal == NULL else activity_in_journal(root, journal, reads)
-    return look
+        result.activity = ACTIVITY_ANY if journal == NULL else activity_in_journal(root, journal, reads)
+    return result
 
 
-def look_at(Snapshot state not None, bytes footprint not None) -> tuple:
-    """Check a footprint against `state`, and return what TENURE.LOOK would. `footprint` is a transaction without writes."""
-    cdef Reader r = make_reader(footprint, len(footprint))
+def validate_reads(Snapshot state not None, bytes read_set not None) -> tuple:
+    """Check a read set against `state`, and return what TENURE.LOOK would. `read_set` is a transaction without writes."""
+    cdef Reader r = make_reader(read_set, len(read_set))
     cdef const Root* root = state.root(0)
     decode_varint(&r)           # the language
     decode_varint(&r)           # the database
-    cdef Look look = look_at_footprint(state.base, root, state.view.journal, &r)
+    cdef Validation result = validate_read_set(state.base, root, state.view.journal, &r)
     if r.failed:
-        raise ValueError("malformed footprint")
-    return root.version, look.changed, look.claimed, <int>look.activity
+        raise ValueError("malformed read_set")
+    return root.version, result.changed, result.claimed, <int>result.activity

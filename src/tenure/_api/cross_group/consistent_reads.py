@@ -1,8 +1,8 @@
 """`get_many`, listings and `len` over several groups, each of which shows one instant.
 
-An attempt reads each group, and then looks at all but the last (`looks.py`). Looks alone would starve beside busy
-writers, so later attempts hold back those writers with turns. Turns do not stop expiries, so the last attempts accept
-them: the result may then include a key that has expired during the call.
+An attempt reads each group, and then validates all but the last (`read_validation.py`). That alone would starve beside
+busy writers, so later attempts hold back those writers with turns. Turns do not stop expiries, so the last attempts
+accept them: the result may then include a key that has expired during the call.
 """
 
 from functools import partial
@@ -12,16 +12,16 @@ from tenure._api import reads
 from tenure._api.checked_state import CheckedState, checked_range_async
 from tenure._api.codec import UNDECIDED, pin
 from tenure._api.commands import refusal, seconds_until
-from tenure._api.covers import range_of_key
-from tenure._api.footprints import NO_FOOTPRINT, Footprint
-from tenure._api.looks import CHANGED_ERROR, find_instant, wait_for_claims
+from tenure._api.cross_group.read_sets import NO_READ_SET, ReadSet
+from tenure._api.cross_group.read_validation import CHANGED_ERROR, find_instant, wait_for_claims
+from tenure._api.cross_group.turn_ranges import range_of_key
 from tenure._api.pages import merge_pages
 from tenure._api.turns import Reads, Turns
 from tenure._api.versions import store_version
 from tenure._api.waits import ASYNCIO, BLOCKING, run_blocking
 from tenure.errors import Conflict, Timeout
 lazy from tenure._api.backend import Backend
-lazy from tenure._api.covers import KeyRange
+lazy from tenure._api.cross_group.turn_ranges import KeyRange
 lazy from tenure._api.groups import Groups
 lazy from tenure._api.listings import Bounds, Pairs
 lazy from tenure._api.pages import Page
@@ -32,7 +32,7 @@ type Values = list[bytes | None]
 
 FIRST_ATTEMPT_IN_TURNS = 3
 FIRST_LENIENT_ATTEMPT = 4
-# A look recognizes expiries only if the group has deleted no key at all, so from here on turns cover all keys.
+# A validation recognizes expiries only if the group has deleted no key at all, so from here on turns cover all keys.
 FIRST_ATTEMPT_ALONE = 6
 MAX_ATTEMPTS = 14
 LOOK_FIELDS = 4  # the numbers after the values, in the reply to TENURE.LOOK
@@ -71,17 +71,17 @@ async def read_together[T](
     waits: Waits,
     groups: Groups,
     covered: Mapping[Backend, Callable[[], Sequence[KeyRange]]],
-    read: Callable[[Backend], Awaitable[tuple[T, Footprint]]],
+    read: Callable[[Backend], Awaitable[tuple[T, ReadSet]]],
     deadline: float | None,
 ) -> list[T]:
     """Return the result of `read` for each group in `covered`, all of one instant."""
 
     async def attempt(is_lenient: bool) -> list[T]:
-        results, footprints = [], {}
+        results, read_sets = [], {}
         for backend in covered:
-            result, footprints[backend] = await read(backend)
+            result, read_sets[backend] = await read(backend)
             results.append(result)
-        await find_instant(waits, footprints, deadline, newest=backend, is_lenient=is_lenient)
+        await find_instant(waits, read_sets, deadline, newest=backend, is_lenient=is_lenient)
         return results
 
     return await retry_in_turns(waits, groups, lambda backend: covered.get(backend, list)(), attempt, deadline)
@@ -95,22 +95,20 @@ async def values(waits: Waits, groups: Groups, parts: list[list[bytes]], deadlin
     """Return the values of each part, which has the keys of one group."""
     keys_of = {groups.owner_of(part[0]): part for part in parts}
 
-    async def read(backend: Backend) -> tuple[Values, Footprint]:
+    async def read(backend: Backend) -> tuple[Values, ReadSet]:
         keys = keys_of[backend]
         if (view := await waits.fence(backend, deadline, b"MGET")) is not None:
             version = view.version
             if (found := view.get_many(keys, False)) is not UNDECIDED:
-                return found, Footprint(
-                    version, {key: value is not None for key, value in zip(keys, found, strict=True)}
-                )
-        reply = await waits.query(backend, [b"TENURE.LOOK", NO_FOOTPRINT, *keys], seconds_until(deadline))
+                return found, ReadSet(version, {key: value is not None for key, value in zip(keys, found, strict=True)})
+        reply = await waits.query(backend, [b"TENURE.LOOK", NO_READ_SET, *keys], seconds_until(deadline))
         stored = reply[:-LOOK_FIELDS]
-        footprint = Footprint(
+        read_set = ReadSet(
             reply[-LOOK_FIELDS], {key: value is not None for key, value in zip(keys, stored, strict=True)}
         )
         if view is not None and 0 in stored:
             raise refusal("WRONGTYPE")
-        return [None if value == 0 else value for value in stored], footprint
+        return [None if value == 0 else value for value in stored], read_set
 
     covered = {backend: lambda keys=keys: list(map(range_of_key, keys)) for backend, keys in keys_of.items()}
     return await read_together(waits, groups, covered, read, deadline)
@@ -139,9 +137,9 @@ async def local_states(
 ) -> list[PinnedState]:
     """Return a state of each group in local memory, in which the keys within `bounds` are those of one instant."""
 
-    async def read(backend: Backend) -> tuple[PinnedState, Footprint]:
+    async def read(backend: Backend) -> tuple[PinnedState, ReadSet]:
         state = await unclaimed_state(waits, backend, bounds, reverse, limit, deadline)
-        return state, Footprint(state.version, {}, [(*bounds, state.count_live(*bounds))])
+        return state, ReadSet(state.version, {}, [(*bounds, state.count_live(*bounds))])
 
     return await read_together(waits, groups, in_all_groups(groups, bounds), read, deadline)
 
@@ -164,7 +162,7 @@ async def range_async(
     def covered(backend: Backend) -> list[KeyRange]:
         return [bounds] if (keys := own_keys(backend)) is None else list(map(range_of_key, keys))
 
-    async def read(backend: Backend) -> tuple[tuple[dict[bytes, bytes | None], int], Footprint]:
+    async def read(backend: Backend) -> tuple[tuple[dict[bytes, bytes | None], int], ReadSet]:
         keys = own_keys(backend)
         if backend.view() is None:
             pairs, version = await checked_range_async(backend, *bounds, deadline)
@@ -179,8 +177,8 @@ async def range_async(
             if groups.owner_of(key) is backend and (value is not None or key in of_any_type)
         }
         if keys is None:
-            return (own, version), Footprint(version, {}, [(*bounds, count)])
-        return (own, version), Footprint(version, {key: key in pairs for key in keys})
+            return (own, version), ReadSet(version, {}, [(*bounds, count)])
+        return (own, version), ReadSet(version, {key: key in pairs for key in keys})
 
     in_groups = {backend: partial(covered, backend) for backend in groups.backends}
     parts = await read_together(ASYNCIO, groups, in_groups, read, deadline)
@@ -191,10 +189,10 @@ async def range_async(
 def count_keys(groups: Groups) -> int:
     """Count the keys of all groups."""
 
-    async def read(backend: Backend) -> tuple[int, Footprint]:
+    async def read(backend: Backend) -> tuple[int, ReadSet]:
         state = await unclaimed_state(BLOCKING, backend, reads.ALL_KEYS, False, None, None)
         count = state.count_keys() if isinstance(state, CheckedState) else state.count_live(*reads.ALL_KEYS)
-        return count, Footprint(state.version, {}, [(*reads.ALL_KEYS, count)])
+        return count, ReadSet(state.version, {}, [(*reads.ALL_KEYS, count)])
 
     return sum(run_blocking(read_together(BLOCKING, groups, in_all_groups(groups, reads.ALL_KEYS), read, None)))
 
@@ -204,10 +202,10 @@ async def list_remotely_async(
 ) -> Pairs:
     """Fetch a whole listing over connections."""
 
-    async def read(backend: Backend) -> tuple[Page, Footprint]:
+    async def read(backend: Backend) -> tuple[Page, ReadSet]:
         state = CheckedState(backend, None)
         state.deadline = deadline
-        return await state.items_async(*bounds, reverse, limit, values), state.footprint()
+        return await state.items_async(*bounds, reverse, limit, values), state.read_set()
 
     pages = await read_together(ASYNCIO, groups, in_all_groups(groups, bounds), read, deadline)
     return merge_pages(groups, [iter([page]) for page in pages], reverse, limit)

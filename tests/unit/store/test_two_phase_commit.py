@@ -9,47 +9,49 @@ from tests.harness.speed import fast_enough
 from tests.unit.store.offering_leader import Leader
 
 from tenure._api.codec import UNDECIDED, pin
-from tenure._api.footprints import Footprint, claim_wait_command
-from tenure._api.looks import look_locally
+from tenure._api.cross_group.read_sets import ReadSet, claim_wait_command
+from tenure._api.cross_group.read_validation import validate_locally
 from tenure._redis.codec import encode
 from tenure._sandbox.native_store import CompiledMachine
 from tenure._store import deduplication, locks, transaction
-from tenure._wire import spans
-from tenure._wire.spans import Status
+from tenure._wire import two_phase_commit
+from tenure._wire.two_phase_commit import Status
 from tenure.errors import InvalidArgument
 
-ONE, TWO, THREE = (bytes([number]) * spans.ID_BYTES for number in (1, 2, 3))
+ONE, TWO, THREE = (bytes([number]) * two_phase_commit.ID_BYTES for number in (1, 2, 3))
 ANY_VERSION = 1 << 60
 NEW = {b"k": (b"new", 0)}
 
 
 class Group(Leader):
-    def __init__(self, level=spans.LEVEL) -> None:
+    def __init__(self, level=two_phase_commit.LEVEL) -> None:
         super().__init__(CompiledMachine())
         self.machine._host.agree(level)
         self.view = self.machine.store.view
 
-    def step(self, request: bytes) -> spans.Answer:
-        return spans.decode(self.answers[self.offer(request)])  # a step never waits
+    def step(self, request: bytes) -> two_phase_commit.Answer:
+        return two_phase_commit.decode(self.answers[self.offer(request)])  # a step never waits
 
-    def prepare(self, id=ONE, writes=NEW, *, reads=(), version=ANY_VERSION, proofs=()) -> spans.Answer:
+    def prepare(self, id=ONE, writes=NEW, *, reads=(), version=ANY_VERSION, proofs=()) -> two_phase_commit.Answer:
         part = transaction.encode(0, version, dict(reads), [], writes, proofs)
-        return self.step(spans.encode(spans.PREPARE, id, 1, 0, 1000, tail=part))
+        return self.step(two_phase_commit.encode(two_phase_commit.PREPARE, id, 1, 0, 1000, tail=part))
 
-    def decide(self, id, ticket, writes=NEW, *, proofs=()) -> spans.Answer:
-        return self.step(spans.encode_decide(id, ticket, [0], transaction.encode(0, 0, {}, [], writes, proofs)))
+    def decide(self, id, decider_version, writes=NEW, *, proofs=()) -> two_phase_commit.Answer:
+        return self.step(
+            two_phase_commit.encode_decide(id, decider_version, [0], transaction.encode(0, 0, {}, [], writes, proofs))
+        )
 
     def finish(self, id=ONE, *, commits=True) -> None:
-        assert self.step(spans.encode(spans.FINISH, id, commits)).status == Status.DONE
+        assert self.step(two_phase_commit.encode(two_phase_commit.FINISH, id, commits)).status == Status.DONE
 
-    def resolve(self, id, ticket) -> int:
-        return self.step(spans.encode(spans.RESOLVE, id, ticket)).number
+    def resolve(self, id, decider_version) -> int:
+        return self.step(two_phase_commit.encode(two_phase_commit.RESOLVE, id, decider_version)).number
 
-    def ticket(self) -> int:
-        return self.step(spans.PROBE_REQUEST).number
+    def decider_version(self) -> int:
+        return self.step(two_phase_commit.PROBE_REQUEST).number
 
     def parts(self) -> set[bytes]:
-        return spans.decode_list(self.answers[self.offer(spans.LIST_REQUEST)])
+        return two_phase_commit.decode_list(self.answers[self.offer(two_phase_commit.LIST_REQUEST)])
 
     def reply(self, text: str) -> bytes:
         return self.answers[self.command(text)]
@@ -85,12 +87,12 @@ def test_part_takes_effect_only_when_it_is_finished(group, commits, value):
 )
 def test_command_waits_for_a_claim_without_effect(group, command):
     group.prepare(writes={**NEW, b"absent": None})
-    ticket = group.command(command)
-    assert ticket not in group.answers
+    waiter_id = group.command(command)
+    assert waiter_id not in group.answers
     assert group.reply("MGET free other") == b"*2\r\n$1\r\n1\r\n_\r\n"
     group.finish()
     group.advance(1001)
-    assert ticket in group.answers
+    assert waiter_id in group.answers
 
 
 @pytest.mark.parametrize(
@@ -102,10 +104,10 @@ def test_command_waits_for_a_claim_without_effect(group, command):
 )
 def test_empty_result_deletes_the_key_that_a_transaction_creates(group, command):
     group.prepare(writes={b"absent": (b"new", 0)})
-    ticket = group.command(command)
-    assert ticket not in group.answers
+    waiter_id = group.command(command)
+    assert waiter_id not in group.answers
     group.finish()
-    assert (group.answers[ticket], group.reply("EXISTS absent")) == (b":0\r\n", b":0\r\n")
+    assert (group.answers[waiter_id], group.reply("EXISTS absent")) == (b":0\r\n", b":0\r\n")
 
 
 def test_commit_deletes_the_key_that_a_transaction_creates(group):
@@ -145,14 +147,14 @@ def test_claim_spares_other_keys_databases_and_locks(group):
 
 def test_later_commands_of_a_connection_wait_behind_the_one_at_a_claim(group):
     group.prepare()
-    tickets = [group.command(command, lane=7) for command in ("GET k", "SET free 2")]
-    assert not set(tickets) & group.answers.keys()
+    waiter_ids = [group.command(command, lane=7) for command in ("GET k", "SET free 2")]
+    assert not set(waiter_ids) & group.answers.keys()
     group.finish()
-    assert [ticket for ticket in group.answers if ticket in tickets] == tickets
+    assert [waiter_id for waiter_id in group.answers if waiter_id in waiter_ids] == waiter_ids
 
 
 def count_retries(group) -> list[int]:
-    """Return a list that receives the ticket of each request that the group retries."""
+    """Return a list that receives the decider version of each request that the group retries."""
     retried, host = [], group.machine._host
 
     class Counting:
@@ -160,9 +162,9 @@ def count_retries(group) -> list[int]:
             return getattr(host, name)
 
         def woken(self, now_ms):
-            if ticket := host.woken(now_ms):
-                retried.append(ticket)
-            return ticket
+            if waiter_id := host.woken(now_ms):
+                retried.append(waiter_id)
+            return waiter_id
 
     group.machine._host = Counting()
     return retried
@@ -192,7 +194,7 @@ def test_prepare_checks_reads_locks_and_other_claims(group):
     assert group.prepare(writes={b"k": None, b"absent": None}).amount == 1
     assert group.prepare(TWO).status == Status.BUSY
     assert group.prepare(TWO, {b"other": None}, reads={b"k": True}).status == Status.BUSY
-    assert group.decide(TWO, group.ticket()).status == Status.BUSY
+    assert group.decide(TWO, group.decider_version()).status == Status.BUSY
     assert group.parts() == {ONE}
 
 
@@ -200,7 +202,7 @@ def test_steps_obey_older_turns_and_finish_passes_all(group):
     older, newer = group.take(b"k", name=b"older"), group.take(b"k", name=b"newer")
     for proofs in ([], [newer]):
         assert group.prepare(proofs=proofs).status == Status.BUSY
-        assert group.decide(TWO, group.ticket(), proofs=proofs).status == Status.BUSY
+        assert group.decide(TWO, group.decider_version(), proofs=proofs).status == Status.BUSY
     assert group.prepare(proofs=[older]).status == Status.DONE
     group.finish()
     assert group.reply("GET k") == b"$3\r\nnew\r\n"
@@ -208,9 +210,9 @@ def test_steps_obey_older_turns_and_finish_passes_all(group):
 
 def test_backup_lock_stops_only_prepare(group):
     group.prepare()
-    group.offer(locks.encode(locks.ACQUIRE, spans.BACKUP_LOCK, 1, 1000))
+    group.offer(locks.encode(locks.ACQUIRE, two_phase_commit.BACKUP_LOCK, 1, 1000))
     assert group.prepare(TWO, {b"other": None}).status == Status.BUSY
-    assert group.decide(THREE, group.ticket(), {b"free": None}).status == Status.DONE
+    assert group.decide(THREE, group.decider_version(), {b"free": None}).status == Status.DONE
     group.finish()
     group.advance(1001)
     assert group.prepare(TWO).status == Status.DONE
@@ -237,21 +239,21 @@ def test_claim_in_doubt_does_not_keep_the_brake_on(group):
 
 
 def test_group_below_the_level_of_claims_refuses_to_take_part():
-    group = Group(spans.LEVEL - 1)
-    assert group.prepare().status == group.step(spans.PROBE_REQUEST).status == Status.OLD_LEVEL
+    group = Group(two_phase_commit.LEVEL - 1)
+    assert group.prepare().status == group.step(two_phase_commit.PROBE_REQUEST).status == Status.OLD_LEVEL
     assert group.parts() == set()
 
 
 def test_resolve_and_decide_exclude_each_other(group):
-    ticket = group.ticket()
-    assert group.decide(ONE, ticket).status == Status.DONE
-    assert (group.resolve(ONE, ticket), group.resolve(TWO, ticket)) == (1, 0)
-    refusal = group.decide(TWO, ticket, {b"k": None})
+    decider_version = group.decider_version()
+    assert group.decide(ONE, decider_version).status == Status.DONE
+    assert (group.resolve(ONE, decider_version), group.resolve(TWO, decider_version)) == (1, 0)
+    refusal = group.decide(TWO, decider_version, {b"k": None})
     assert (refusal.status, group.reply("GET k")) == (Status.TOO_OLD, b"$3\r\nnew\r\n")
     assert group.decide(THREE, refusal.number).status == Status.DONE
-    assert group.decide(TWO, group.ticket() + 1).status == Status.TOO_OLD
-    group.step(spans.encode_forget([ONE]))
-    assert (group.resolve(ONE, ticket), group.resolve(THREE, ticket)) == (0, 1)
+    assert group.decide(TWO, group.decider_version() + 1).status == Status.TOO_OLD
+    group.step(two_phase_commit.encode_forget([ONE]))
+    assert (group.resolve(ONE, decider_version), group.resolve(THREE, decider_version)) == (0, 1)
 
 
 def test_claimed_key_outlives_its_ttl_and_then_expires(group):
@@ -271,12 +273,12 @@ def test_local_readers_see_claims(group):
     assert view.get(b"free") == b"1"
     state = pin(view)
     assert [state.has_claims(*bounds) for bounds in [(b"a", b"k"), (b"l", b"n"), (b"n", None)]] == [False, True, False]
-    footprint = Footprint(state.version, {b"free": True}, [(b"l", None, 0)])
-    assert [look_locally(state, footprint, id).claimed for id in (b"", TWO, ONE)] == [1, 1, -1]
+    read_set = ReadSet(state.version, {b"free": True}, [(b"l", None, 0)])
+    assert [validate_locally(state, read_set, id).claimed for id in (b"", TWO, ONE)] == [1, 1, -1]
 
 
 def test_many_claims_come_and_go(group):
-    ids = [number.to_bytes(spans.ID_BYTES) for number in range(300)]
+    ids = [number.to_bytes(two_phase_commit.ID_BYTES) for number in range(300)]
     for id in ids:
         assert group.prepare(id, {b"key" + id: (id, 0)}).status == Status.DONE
     for number, id in enumerate(ids):
@@ -288,7 +290,9 @@ def test_many_claims_come_and_go(group):
 @given(st.integers(0, 9), st.binary(max_size=40), st.booleans())
 def test_malformed_step_leaves_no_claim_without_a_part(step, tail, has_id):
     group = Group()
-    request = spans.encode(step, ONE, tail=tail) if has_id else bytes([spans.LANGUAGE, step]) + tail
+    request = (
+        two_phase_commit.encode(step, ONE, tail=tail) if has_id else bytes([two_phase_commit.LANGUAGE, step]) + tail
+    )
     try:
         group.offer(request)
     except InvalidArgument, ValueError:
@@ -306,11 +310,13 @@ def test_forwarded_commands_of_many_connections_leave_a_claim_as_cheaply_as_thos
     def seconds_to_leave(lanes: int) -> float:
         group = Group()
         group.prepare()
-        tickets = [group.offer(forwarded_increment(number, number % lanes)) for number in range(1, 10_001)]
+        waiter_ids = [group.offer(forwarded_increment(number, number % lanes)) for number in range(1, 10_001)]
         began = time.thread_time()
         group.finish(commits=False)
         took_s = time.thread_time() - began
-        assert {group.answers[ticket] for ticket in tickets} == {b":%d\r\n" % count for count in range(1, 10_001)}
+        assert {group.answers[waiter_id] for waiter_id in waiter_ids} == {
+            b":%d\r\n" % count for count in range(1, 10_001)
+        }
         return took_s
 
     ratio = seconds_to_leave(lanes=10) / seconds_to_leave(lanes=1)

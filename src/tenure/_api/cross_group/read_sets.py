@@ -1,17 +1,17 @@
-"""`Footprint`: what a client has read in one group, in the form in which a member checks it."""
+"""`ReadSet`: what a client has read in one group, in the form in which a member checks it."""
 
 from dataclasses import dataclass
 lazy from collections.abc import Mapping, Sequence
 
 from tenure._api.codec import transaction
-from tenure._api.covers import range_of_key
-lazy from tenure._api.covers import KeyRange
+from tenure._api.cross_group.turn_ranges import range_of_key
+lazy from tenure._api.cross_group.turn_ranges import KeyRange
 
 type CountedRange = tuple[bytes, bytes | None, int]  # the bounds, and the number of keys
 
 
 @dataclass(slots=True)
-class Footprint:
+class ReadSet:
     """Keys and ranges, and what the client has found there.
 
     Attributes:
@@ -24,7 +24,7 @@ class Footprint:
     ranges: Sequence[CountedRange] = ()
 
     def encode(self) -> bytes:
-        """Return the footprint as a transaction without writes."""
+        """Return the read set as a transaction without writes."""
         return transaction.encode(0, self.version, dict(self.keys), list(self.ranges), {})
 
     def range_at(self, position: int) -> KeyRange:
@@ -39,7 +39,7 @@ class Footprint:
 
 def claim_wait_command(bounds: KeyRange) -> list[bytes]:
     """Return a query that the leader answers once no key within `bounds` is claimed by a transaction over groups."""
-    return [b"TENURE.READ", NO_FOOTPRINT, bounds[0], bounds[1] or b"", b"+", b"0"]
+    return [b"TENURE.READ", NO_READ_SET, bounds[0], bounds[1] or b"", b"+", b"0"]
 
 
-NO_FOOTPRINT = Footprint(0, {}).encode()
+NO_READ_SET = ReadSet(0, {}).encode()

@@ -3,13 +3,13 @@
 from typing import Self
 lazy from collections.abc import Awaitable, Sequence
 
-from tenure._api import spans
 from tenure._api.commands import deadline_after
-from tenure._api.covers import range_of_key
-from tenure._api.footprints import Footprint
+from tenure._api.cross_group import two_phase_commit
+from tenure._api.cross_group.read_sets import ReadSet
+from tenure._api.cross_group.state import CrossGroupState, fix_instant
+from tenure._api.cross_group.turn_ranges import range_of_key
 from tenure._api.inheritance import left_inheritance
 from tenure._api.lock_names import split_stored_name
-from tenure._api.spanning_state import SpanningState, fix_instant
 from tenure._api.transactions import Transaction
 from tenure._api.turns import Reads
 from tenure._api.views import WriteBuffer
@@ -20,8 +20,8 @@ lazy from tenure._api.waits import Waits
 lazy from tenure.config import Duration
 
 
-def state_of(buffer: WriteBuffer) -> SpanningState:
-    assert type(buffer.state) is SpanningState
+def state_of(buffer: WriteBuffer) -> CrossGroupState:
+    assert type(buffer.state) is CrossGroupState
     return buffer.state
 
 
@@ -46,12 +46,12 @@ class RoutedTransaction(Transaction):
         return self
 
     def _open_block(self, deadline: float | None) -> None:
-        self._view = WriteBuffer(SpanningState(self._all, deadline))
+        self._view = WriteBuffer(CrossGroupState(self._all, deadline))
 
     async def _open_block_async(self, deadline: float | None) -> None:
         fixed = await fix_instant(self._all, deadline)
         self._enter(deadline)
-        self._begin(SpanningState(self._all, deadline, fixed))
+        self._begin(CrossGroupState(self._all, deadline, fixed))
 
     def _write_buffer_for(self, key: bytes) -> WriteBuffer:
         self._open()
@@ -82,7 +82,7 @@ class RoutedTransaction(Transaction):
 
     async def _commit_parts(self, waits: Waits, changes: WriteBuffer) -> int:
         groups, state = self._all, state_of(changes)
-        parts = {backend: spans.Part() for backend in state.backends_in_use()}
+        parts = {backend: two_phase_commit.Part() for backend in state.backends_in_use()}
         keys, ranges = changes.all_reads()
         for backend, group in state.opened.items():
             counted = [
@@ -91,9 +91,9 @@ class RoutedTransaction(Transaction):
                 if backend in groups.owners_of_range(*bounds)
             ]
             existed = {key: was_there for key, was_there in keys.items() if groups.owner_of(key) is backend}
-            parts[backend].reads = Footprint(group.state.version, existed, counted)
+            parts[backend].reads = ReadSet(group.state.version, existed, counted)
         for key, written in changes.all_writes().items():
             parts[groups.owner_of(key)].writes[key] = written
         for acquisition in self._required:
             parts[groups.owner_of(split_stored_name(acquisition.options.name)[1])].required.append(acquisition)
-        return (await spans.commit(waits, groups, parts, self._own_turns(changes), self._deadline)).version
+        return (await two_phase_commit.commit(waits, groups, parts, self._own_turns(changes), self._deadline)).version

@@ -9,8 +9,8 @@ from unittest import mock
 import pytest
 from tests.integration.groups.layouts import before, fresh_keys, in_one_process, key_in
 
-from tenure._api import instants
 from tenure._api.codec import UNDECIDED
+from tenure._api.cross_group import consistent_reads
 from tenure.errors import Conflict, InvalidArgument, Timeout
 
 READ_STEPS = ("fence", "fence_async", "query", "query_async")
@@ -221,7 +221,7 @@ def test_listing_ends_although_a_key_expires_and_another_is_deleted_in_every_att
 def test_read_that_no_turn_can_help_raises_timeout(stores):
     (store, other), (_, first, _, last) = stores, fresh_keys()
     with (
-        mock.patch.object(instants, "FIRST_ATTEMPT_IN_TURNS", 99),
+        mock.patch.object(consistent_reads, "FIRST_ATTEMPT_IN_TURNS", 99),
         before(store, 2, READ_STEPS, lambda: other.increment(first), times=1000),
         pytest.raises(Timeout, match="read fewer keys"),
     ):

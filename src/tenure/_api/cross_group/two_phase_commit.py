@@ -19,9 +19,9 @@ from tenure._api.backend import UNKNOWN_OUTCOME_HINT
 from tenure._api.codec import transaction
 from tenure._api.commands import seconds_until, store_full
 from tenure._api.commits import proofs
-from tenure._api.covers import range_of_key
-from tenure._api.footprints import Footprint
-from tenure._api.looks import Claimed, find_instant
+from tenure._api.cross_group.read_sets import ReadSet
+from tenure._api.cross_group.read_validation import Claimed, find_instant
+from tenure._api.cross_group.turn_ranges import range_of_key
 from tenure._api.tracing import client_span
 from tenure._api.turns import Reads, Turns
 from tenure._api.waits import ASYNCIO, BLOCKING
@@ -29,8 +29,8 @@ from tenure._api.watch_starts import deadline_of_call, pending_starts
 from tenure._process.background import SHORTAGE_ERRORS, Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.signals import is_from_signal_handler
-from tenure._wire import spans
-from tenure._wire.spans import Answer, Status
+from tenure._wire import two_phase_commit
+from tenure._wire.two_phase_commit import Answer, Status
 from tenure.errors import Conflict, OutcomeUnknown, Refused, SpansGroups, TenureError, Timeout, TooLarge
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.groups import Groups
@@ -69,7 +69,7 @@ TOO_LARGE_ERROR = "a write to several groups can have %d bytes in each (half of 
 class Part:
     """What a transaction reads, writes and requires in one group. `writes` is in the form of `transaction.encode`."""
 
-    reads: Footprint = field(default_factory=lambda: Footprint(0, {}))
+    reads: ReadSet = field(default_factory=lambda: ReadSet(0, {}))
     writes: dict[bytes, tuple[bytes | None, int] | None] = field(default_factory=dict)
     required: list[Hold] = field(default_factory=list)
 
@@ -78,10 +78,10 @@ class Part:
         reads = self.reads
         return transaction.encode(0, reads.version, dict(reads.keys), list(reads.ranges), self.writes, listed_locks)
 
-    def unclaimed_reads(self) -> Footprint | None:
+    def unclaimed_reads(self) -> ReadSet | None:
         """Return the reads that the part's claims would not protect; None if there are none."""
         keys = {key: existed for key, existed in self.reads.keys.items() if key not in self.writes}
-        return Footprint(self.reads.version, keys, self.reads.ranges) if keys or self.reads.ranges else None
+        return ReadSet(self.reads.version, keys, self.reads.ranges) if keys or self.reads.ranges else None
 
     def covered(self) -> Reads:
         """Return what the part's turn must cover."""
@@ -211,7 +211,7 @@ class Attempt:
         self, groups: Groups, parts: Mapping[Backend, Part], turns: Turns, part_timeout_ms: int, deadline: float | None
     ) -> None:
         self._groups, self._parts, self._part_timeout_ms, self._deadline = groups, parts, part_timeout_ms, deadline
-        self._id, self._ticket = secrets.token_bytes(spans.ID_BYTES), 0
+        self._id, self._decider_version = secrets.token_bytes(two_phase_commit.ID_BYTES), 0
         self._transactions = {
             backend: part.encode(proofs(part.required, turns.by_group.get(backend)))
             for backend, part in parts.items()
@@ -270,7 +270,7 @@ class Attempt:
         *others, decider = self._written
         try:
             await self._probe(self._written if len(self._to_prepare) > 1 else [decider])
-            self._ticket = max(self._groups.tickets[decider][0], self._parts[decider].reads.version)
+            self._decider_version = max(self._groups.decider_versions[decider][0], self._parts[decider].reads.version)
             deleted = await self._prepare(decider)
             if not self._is_short:
                 await self._check()
@@ -281,7 +281,9 @@ class Attempt:
             raise
         numbers, own = map(self._groups.backends.index, others), self._transactions[decider] if self._is_short else b""
         try:
-            answer = await self._send(decider, spans.encode_decide(self._id, self._ticket, numbers, own))
+            answer = await self._send(
+                decider, two_phase_commit.encode_decide(self._id, self._decider_version, numbers, own)
+            )
         except (TenureError, *SHORTAGE_ERRORS) as error:
             # After any other error, DECIDE may still take effect, so only the decider can say how the parts must end.
             had_no_effect = isinstance(error, Refused) and not is_interruption(error)
@@ -299,17 +301,19 @@ class Attempt:
         """Check that the groups are up and know this protocol, so that no key stays claimed because of them."""
 
         def is_known_to_work(backend: Backend) -> bool:
-            if (ticket := self._groups.tickets.get(backend)) is None:
+            if (known := self._groups.decider_versions.get(backend)) is None:
                 return False
-            return self._parts[backend].reads.version > 0 or now_s() < ticket[1] + PROBE_AFTER_S
+            return self._parts[backend].reads.version > 0 or now_s() < known[1] + PROBE_AFTER_S
 
         unknown = itertools.filterfalse(is_known_to_work, backends)
-        await self._send_all(self._ask, dict.fromkeys(unknown, spans.PROBE_REQUEST))
+        await self._send_all(self._ask, dict.fromkeys(unknown, two_phase_commit.PROBE_REQUEST))
 
     async def _prepare(self, decider: Backend) -> int:
         """Prepare the parts. Returns how many existing keys they delete."""
         number = self._groups.backends.index(decider)
-        header = spans.encode(spans.PREPARE, self._id, number, self._ticket, self._part_timeout_ms)
+        header = two_phase_commit.encode(
+            two_phase_commit.PREPARE, self._id, number, self._decider_version, self._part_timeout_ms
+        )
         self._prepared = list(self._to_prepare)
         requests = {backend: header + self._transactions[backend] for backend in self._to_prepare}
         return sum(answer.amount for answer in await self._send_all(self._ask, requests))
@@ -317,7 +321,7 @@ class Attempt:
     async def _check(self) -> None:
         """Check that the reads are true at one instant, and that the required locks are still held after it."""
         await find_instant(self._waits, self._unclaimed, self._deadline, own_id=self._id)
-        header = spans.encode(spans.CHECK, self._id)
+        header = two_phase_commit.encode(two_phase_commit.CHECK, self._id)
         await self._send_all(self._ask, {backend: header + locks for backend, locks in self._lock_checks.items()})
 
     async def _send_all[T](
@@ -339,21 +343,23 @@ class Attempt:
             number = self._groups.backends.index(backend)
             raise Timeout(f"nothing was written, because group {number} did not answer in time") from error
         if answer.status != Status.DONE:
-            if request[1] == spans.PREPARE:
+            if request[1] == two_phase_commit.PREPARE:
                 self._prepared.remove(backend)
             raise Rejection(backend, answer)
         return answer
 
     async def _send(self, backend: Backend, request: bytes) -> Answer:
-        answer = spans.decode(await self._waits.send(backend, request, seconds_until(self._deadline)))
-        if answer.status in {Status.DONE, Status.TOO_OLD} and request[1] != spans.CHECK:  # CHECK passes at any level
-            self._groups.tickets[backend], self._versions[backend] = (answer.number, now_s()), answer.number
+        answer = two_phase_commit.decode(await self._waits.send(backend, request, seconds_until(self._deadline)))
+        if (
+            answer.status in {Status.DONE, Status.TOO_OLD} and request[1] != two_phase_commit.CHECK
+        ):  # CHECK passes at any level
+            self._groups.decider_versions[backend], self._versions[backend] = (answer.number, now_s()), answer.number
         return answer
 
     # The steps after the outcome ignore all failures, because the groups' resolvers would repeat them.
 
     async def _finish(self, *, commits: bool) -> None:
-        request = spans.encode(spans.FINISH, self._id, commits)
+        request = two_phase_commit.encode(two_phase_commit.FINISH, self._id, commits)
         await self._send_all(self._finish_part, dict.fromkeys(self._prepared, request))
 
     async def _finish_part(self, backend: Backend, request: bytes) -> None:
@@ -363,14 +369,16 @@ class Attempt:
             self._versions[backend] = answer.number
 
     async def _resolve(self) -> None:
-        answer = await self._try_to_send(self._written[-1], spans.encode(spans.RESOLVE, self._id, self._ticket))
+        answer = await self._try_to_send(
+            self._written[-1], two_phase_commit.encode(two_phase_commit.RESOLVE, self._id, self._decider_version)
+        )
         if answer is not None and answer.status == Status.DONE:
             await self._finish(commits=bool(answer.number))
 
     async def _try_to_send(self, backend: Backend, request: bytes) -> Answer | None:
         timeout_s = self._brief_wait_s() if self._waits is BLOCKING else None
         try:
-            return spans.decode(await self._waits.send(backend, request, timeout_s))
+            return two_phase_commit.decode(await self._waits.send(backend, request, timeout_s))
         except (TenureError, *SHORTAGE_ERRORS) as error:
             if is_interruption(error):
                 raise

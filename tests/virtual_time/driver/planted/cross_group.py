@@ -2,13 +2,13 @@
 
 from tests.virtual_time.driver.planted.planting import at_start, instead_of
 
-from tenure._api import spans
-from tenure._api.spanning_state import GroupReads
+from tenure._api.cross_group import two_phase_commit
+from tenure._api.cross_group.state import GroupReads
 from tenure._remote import attempts
 from tenure.engine._runtime.resolver import Resolver
 
 
-@instead_of(spans.Part, "unclaimed_reads")
+@instead_of(two_phase_commit.Part, "unclaimed_reads")
 def check_only_written_groups(unclaimed_reads, part):
     return None
 
@@ -23,7 +23,7 @@ async def keep_decisions(sweep, resolver, number, decisions):
     pass
 
 
-@instead_of(spans.Attempt, "__init__")
+@instead_of(two_phase_commit.Attempt, "__init__")
 def ignore_where_commits_meet(initialize, attempt, groups, *rest):
     groups.contended = None
     initialize(attempt, groups, *rest)
@@ -36,4 +36,4 @@ def poll_at_claims(mark_as_patient, read):
 
 @at_start
 def trust_silent_groups():
-    spans.PROBE_AFTER_S = 1000
+    two_phase_commit.PROBE_AFTER_S = 1000

@@ -53,7 +53,7 @@ async def read_together(client, prefix: bytes, keys) -> list | None:
     return list(map(call.value.get, keys)) if isinstance(call.value, dict) else call.value
 
 
-class SpanningWorkload(Workload):
+class CrossGroupWorkload(Workload):
     deployments = WITH_SEVERAL_GROUPS
 
     async def step(self, client) -> None:
@@ -77,7 +77,7 @@ class SpanningWorkload(Workload):
             violation("a transaction over groups leaves something behind", set(leftovers()))
 
 
-class Transfers(SpanningWorkload):
+class Transfers(CrossGroupWorkload):
     """A bank whose accounts are in all groups. Transfers are atomic and take effect once, and every audit adds up.
 
     With all groups in one engine, the audits include backups, which are made during the faults and restored at the end.
@@ -162,7 +162,7 @@ class Branches(Transfers):
         self.audit(value for _, value in api.items(b"branches/"))
 
 
-class Twins(SpanningWorkload):
+class Twins(CrossGroupWorkload):
     """Counters in all groups change together. Once a call has seen a number, no read of any counter shows less."""
 
     COUNTERS = tuple(key_in(group, f"twins/{group}-") for group in range(GROUPS))
@@ -219,7 +219,7 @@ class Twins(SpanningWorkload):
                     violation("a read sees part of a transaction", marks)
 
 
-class Duties(SpanningWorkload):
+class Duties(CrossGroupWorkload):
     """A client takes a seat only if all are empty. Each seat is in another group, so this invites write skew."""
 
     SEATS = tuple(key_in(group, f"seats/{group}-") for group in range(GROUPS))

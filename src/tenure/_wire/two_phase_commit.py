@@ -1,4 +1,4 @@
-"""Encodes the steps of a transaction over groups, and decodes their answers. `_store/spans.pyx` describes both."""
+"""Encodes the steps of a transaction over groups, and decodes their answers. See `_store/two_phase_commit.pyx`."""
 
 from enum import IntEnum
 from typing import NamedTuple
@@ -45,7 +45,7 @@ class PartHeader(NamedTuple):
     """The start of a stored part. `prepared_ms` is on the clock of the part's group."""
 
     decider: int
-    ticket: int
+    decider_version: int
     prepared_ms: int
     timeout_ms: int
 
@@ -55,10 +55,10 @@ def encode(step: int, id: bytes, *numbers: int, tail: bytes = b"") -> bytes:
     return b"".join((bytes((LANGUAGE, step, ID_BYTES)), id, *map(encode_varint, numbers), tail))
 
 
-def encode_decide(id: bytes, ticket: int, groups: Iterable[int], transaction: bytes) -> bytes:
+def encode_decide(id: bytes, decider_version: int, groups: Iterable[int], transaction: bytes) -> bytes:
     """Encode DECIDE. `groups` are the others that have parts, and `transaction` is empty if it was prepared."""
     listed = b"".join(map(encode_varint, groups))
-    return encode(DECIDE, id, ticket, len(listed), tail=listed + transaction)
+    return encode(DECIDE, id, decider_version, len(listed), tail=listed + transaction)
 
 
 def encode_forget(ids: Iterable[bytes]) -> bytes:

@@ -1,4 +1,4 @@
-"""A turn's name, and its *cover*: the ranges of keys whose writes the turn holds back. See `_store/turns.pyx`."""
+"""A turn's name, and the ranges of keys that it *covers*: their writes are held back. See `_store/turns.pyx`."""
 
 import hashlib
 import struct
@@ -33,14 +33,14 @@ def range_of_key(key: bytes) -> KeyRange:
     return key, key + b"\0"
 
 
-class Cover(NamedTuple):
+class TurnRanges(NamedTuple):
     """A set of keys of one database. The ascending `bounds` alternately begin and end a range."""
 
     database: int
     bounds: tuple[bytes, ...] = ()
 
     @classmethod
-    def decode(cls, note: bytes) -> Cover:
+    def decode(cls, note: bytes) -> TurnRanges:
         """The inverse of `encode`."""
         database, count = HEADER.unpack_from(note)
         offsets = struct.unpack_from(f"<{count + 1}I", note, HEADER.size)
@@ -58,7 +58,7 @@ class Cover(NamedTuple):
         """Whether a write to `key` must wait."""
         return bisect_right(self.bounds, key) % 2 == 1 and not key.startswith(OWN_PREFIX)
 
-    def extended(self, ranges: Iterable[KeyRange]) -> Cover:
+    def extended(self, ranges: Iterable[KeyRange]) -> TurnRanges:
         """Return the union of this cover and `ranges`."""
         own = zip(self.bounds[::2], [*self.bounds[1::2], None], strict=False)
         bounds: list[bytes] = []
@@ -71,4 +71,4 @@ class Cover(NamedTuple):
                 bounds.pop()
                 break
             bounds[-1] = max(bounds[-1], end)
-        return Cover(self.database, tuple(bounds))
+        return TurnRanges(self.database, tuple(bounds))

@@ -1,12 +1,12 @@
-"""`SpanningState`: one instant of a store with several groups, for a transaction, a listing or a remote snapshot.
+"""`CrossGroupState`: one instant of a store with several groups, for a transaction, a listing or a remote snapshot.
 
 A group is opened by the first read that needs it, so a transaction needs no group that it does not use. The invariant
 is that all reads so far were true at one instant:
 
-1. The first read in a group moves the instant to that read, and the other groups are looked at (`looks.py`).
+1. The first read in a group moves the instant to that read, and the other groups are validated (`read_validation.py`).
 2. A later read must be untouched in its group around the instant. Otherwise the instant moves to a new read.
 
-An asyncio block cannot wait for a look. It therefore begins with two states of each group, one from before its instant
+An asyncio block cannot wait for a validation. So it begins with two states of each group, one from before its instant
 and one from after, and its instant never moves. Nor can it wait for a claim, so it raises `Conflict` at one.
 """
 
@@ -18,17 +18,24 @@ from tenure._api import reads
 from tenure._api.checked_state import CheckedState
 from tenure._api.codec import pin
 from tenure._api.commands import deadline_after, seconds_until
-from tenure._api.covers import range_of_key
-from tenure._api.footprints import Footprint
+from tenure._api.cross_group.read_sets import ReadSet
+from tenure._api.cross_group.read_validation import (
+    CHANGED_ERROR,
+    MAX_ROUNDS,
+    find_instant,
+    validate,
+    validate_locally,
+    wait_for_claims,
+)
+from tenure._api.cross_group.turn_ranges import range_of_key
 from tenure._api.groups import Groups
-from tenure._api.looks import CHANGED_ERROR, MAX_ROUNDS, find_instant, look, look_locally, wait_for_claims
 from tenure._api.pages import join_pages
 from tenure._api.versions import store_version
 from tenure._api.views import ReadView
 from tenure._api.waits import BLOCKING, run_blocking
 from tenure.errors import Conflict, InvalidArgument
 lazy from tenure._api.backend import Backend
-lazy from tenure._api.covers import KeyRange
+lazy from tenure._api.cross_group.turn_ranges import KeyRange
 lazy from tenure._api.inheritance import Inheritance
 lazy from tenure._api.pages import Page
 lazy from tenure._api.views import PinnedState
@@ -56,16 +63,16 @@ class GroupReads:
         self.keys: set[bytes] = set()
         self.ranges: list[KeyRange] = []
 
-    def footprint(self) -> Footprint:
-        """Return the footprint of all reads."""
+    def read_set(self) -> ReadSet:
+        """Return the read set of all reads."""
         state = self.state
-        return state.footprint() if isinstance(state, CheckedState) else self.local_footprint(self.keys, self.ranges)
+        return state.read_set() if isinstance(state, CheckedState) else self.local_read_set(self.keys, self.ranges)
 
-    def local_footprint(self, keys: Iterable[bytes], ranges: Iterable[KeyRange]) -> Footprint:
-        """Return the footprint of some reads from a local state."""
+    def local_read_set(self, keys: Iterable[bytes], ranges: Iterable[KeyRange]) -> ReadSet:
+        """Return the read set of some reads from a local state."""
         state = self.state
         counted = [(first, end, state.count_live(first, end)) for first, end in ranges]
-        return Footprint(state.version, {key: state.ttl_ms(key) is not None for key in keys}, counted)
+        return ReadSet(state.version, {key: state.ttl_ms(key) is not None for key in keys}, counted)
 
     def first_claimed(self, keys: Iterable[bytes], ranges: Iterable[KeyRange]) -> KeyRange | None:
         """Return the first of some reads from a local state that has met a claim."""
@@ -80,7 +87,7 @@ class GroupReads:
         return [*map(range_of_key, self.keys), *self.ranges, *failed]
 
 
-class SpanningState:
+class CrossGroupState:
     """Reads database 0 of several groups at one instant. Implements `PinnedState`. Not thread-safe.
 
     Attributes:
@@ -107,7 +114,7 @@ class SpanningState:
         self._groups, self._deadline, self._fixed = groups, deadline, fixed
         self.opened: dict[Backend, GroupReads] = {}
         self.written: set[Backend] = set()
-        self._has_instant = True  # False from the read that moves the instant until the looks have passed
+        self._has_instant = True  # False from the read that moves the instant until the validations have passed
 
     @classmethod
     def of_one_group(cls, backend: Backend, state: PinnedState, deadline: float | None, *, can_wait: bool) -> Self:
@@ -283,11 +290,11 @@ class SpanningState:
             result, keys, ranges = fetch(state)
             group.keys.update(keys)
             if self._has_instant and len(self.opened) > 1 and state.version != group.since:
-                self._has_instant = False  # until the look has passed
-                whole = state.footprint()
+                self._has_instant = False  # until the validation has passed
+                whole = state.read_set()
                 known = {key: whole.keys[key] for key in keys if key in whole.keys}
-                latest = Footprint(group.since, known, whole.ranges[-1:] if ranges else ())
-                self._has_instant = run_blocking(look(BLOCKING, backend, latest, self._deadline)).passes
+                latest = ReadSet(group.since, known, whole.ranges[-1:] if ranges else ())
+                self._has_instant = run_blocking(validate(BLOCKING, backend, latest, self._deadline)).passes
         except BaseException:
             self._has_instant = False
             raise
@@ -312,7 +319,7 @@ class SpanningState:
         later = group.later
         if later is None or len(self.opened) == 1 or later.version == group.state.version:
             return True
-        return look_locally(later, group.local_footprint(keys, ranges)).passes
+        return validate_locally(later, group.local_read_set(keys, ranges)).passes
 
     def _conflict_on(self, group: GroupReads, keys: Collection[bytes], ranges: Sequence[KeyRange]) -> Conflict:
         group.keys.update(keys)
@@ -321,12 +328,12 @@ class SpanningState:
 
     def _renew(self, backend: Backend, group: GroupReads) -> None:
         """Continue with the group's newest state. Raises `Conflict` if an earlier read has changed, or is about to."""
-        state, footprint = self._newest_state(backend), group.footprint()
+        state, read_set = self._newest_state(backend), group.read_set()
         if type(state) is not pin:  # the group cannot confirm expiries at the moment
             raise Conflict(CHANGED_ERROR)
-        result = look_locally(state, footprint)
+        result = validate_locally(state, read_set)
         if (position := max(result.changed, result.claimed)) >= 0:
-            raise Conflict(CHANGED_ERROR, key=footprint.key_at(position))
+            raise Conflict(CHANGED_ERROR, key=read_set.key_at(position))
         group.state, group.later, self._has_instant = state, None, False
 
     def _find_instant(self, newest: Backend | None) -> None:
@@ -335,12 +342,15 @@ class SpanningState:
                 if not self._is_true_at_instant(group, group.keys, group.ranges):
                     raise self._conflict_on(group, list(group.keys), list(group.ranges))
             return
-        footprints = {backend: group.footprint() for backend, group in self.opened.items()}
-        looks = run_blocking(
-            find_instant(BLOCKING, footprints, self._deadline, newest=newest, is_lenient=self.is_lenient)
+        read_sets = {backend: group.read_set() for backend, group in self.opened.items()}
+        validations = run_blocking(
+            find_instant(BLOCKING, read_sets, self._deadline, newest=newest, is_lenient=self.is_lenient)
         )
         for backend, group in self.opened.items():
-            group.since, group.later = footprints[backend].version, looks[backend].state if backend in looks else None
+            group.since, group.later = (
+                read_sets[backend].version,
+                validations[backend].state if backend in validations else None,
+            )
 
 
 async def fix_instant(groups: Groups, deadline: float | None) -> dict[Backend, GroupReads]:

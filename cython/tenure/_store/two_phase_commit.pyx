@@ -1,23 +1,24 @@
 """Evaluates the steps of a transaction over groups, and registers their language on import.
 
-A transaction has a *part* in each group that it writes. One of these groups is its *decider*. Its *ticket* is a version of the
-decider. See docs/internals/design/0031-transactions-over-groups.md, and `_wire/spans.py` for the client's side.
+A transaction has a *part* in each group that it writes. One of these groups is its *decider*. Its *decider version* is a
+recent version of that group. See docs/internals/design/0031-transactions-over-groups.md, and `_wire/two_phase_commit.py` for
+the client's side.
 
     request    language u8 = 5, step u8, then numbers and strings (tree/codec.pxd). A transaction (transaction.pxd) comes last.
-               PREPARE   id, decider, ticket, timeout in milliseconds, transaction: stores the writes, and claims their keys
-               DECIDE    id, ticket, the other groups with parts, transaction: commits. Without a transaction, the part
+               PREPARE   id, decider, decider version, timeout in ms, transaction: stores the writes, and claims their keys
+               DECIDE    id, decider version, the other groups with parts, transaction: commits. Without a transaction, the part
                          that was prepared is applied
                CHECK     id, transaction: checks its reads and required locks
                FINISH    id, 1 to apply a prepared part or 0 to drop it
-               RESOLVE   id, ticket: answers 1 if the transaction has committed. Otherwise it never will
+               RESOLVE   id, decider version: answers 1 if the transaction has committed. Otherwise it never will
                FORGET    the ids of decisions that no part needs any more
                LIST      answers with the ids of the prepared parts
-               PROBE     answers with a ticket
+               PROBE     answers with a decider version
     answer     status u8, a number, how many existing keys the part deletes; after LIST, the ids follow
     state      in the group's own database:
-               "part" and the id -> decider, ticket, the group's time at PREPARE, timeout, the writes
+               "part" and the id -> decider, decider version, the group's time at PREPARE, timeout, the writes
                "made" and the id -> the other groups with parts
-               a zero byte and "horizon" -> a version u64. No transaction with a lower ticket may commit
+               a zero byte and "horizon" -> a version u64. No transaction with a lower decider version may commit
 
 No step waits, since its transaction may hold claims in other groups: it answers BUSY instead. A transaction's turn is listed
 like a required lock, and only gives the step its rank. FINISH must not fail, so PREPARE checks all limits.
@@ -39,7 +40,7 @@ from tenure._store.tree.compiled cimport (
     BY_KEY, INTERNAL_DATABASE, MAX_VARINT_BYTES, Cursor, Item, Key, Reader, Savepoint, cursor_item, cursor_next, cursor_seek,
     decode_bytes, decode_varint, item_key, literal_key, make_reader, put_varint, zero_prefixed_key,
 )
-from tenure._store.views.compiled cimport count_unchanged_reads, find_footprint_claim
+from tenure._store.views.compiled cimport count_unchanged_reads, find_read_set_claim
 
 cdef enum:
     STEP_PREPARE = 1
@@ -54,7 +55,7 @@ cdef enum:
 cdef enum:
     # These continue the numbering of `TransactionAnswer` (transaction.pxd).
     ANSWER_BUSY = 5             # a claim, a turn, a brake or a backup is in the way
-    ANSWER_TOO_OLD = 6          # the ticket is not valid any more; the number is a new one
+    ANSWER_TOO_OLD = 6          # the decider version is not valid any more; the number is a new one
     ANSWER_TOO_LARGE = 7        # the number is the limit, and the part's size takes the place of the deleted keys
     ANSWER_OLD_LEVEL = 8        # the group's level is below EFFECT_CLAIM
     # These two are never sent.
@@ -142,7 +143,7 @@ cdef StepAnswer check_part(Store* s, Reader* r) noexcept nogil:
     if not store_confirm_expiries(s, 0):
         return step_answer(ANSWER_NO_SPACE)
     s.attempt.has_met_claim = False
-    store_meet_claim(s, find_footprint_claim(s.versions.base, &s.versions.head, r[0], s.attempt.own_id, &claimed))
+    store_meet_claim(s, find_read_set_claim(s.versions.base, &s.versions.head, r[0], s.attempt.own_id, &claimed))
     position = count_unchanged_reads(s.versions.base, &s.versions.head, 0, r, &changed)
     s.attempt.has_read = position != 0
     is_held = not database or holds_required_locks(s, r, &position, &turn, &fits)
@@ -167,7 +168,7 @@ cdef bint claim_writes(Store* s, Key id, Reader r) noexcept nogil:
 
 
 cdef StepAnswer prepare_part(Store* s, Key id, Reader* r) noexcept nogil:
-    cdef uint64_t decider = decode_varint(r), ticket = decode_varint(r), timeout_ms = decode_varint(r)
+    cdef uint64_t decider = decode_varint(r), decider_version = decode_varint(r), timeout_ms = decode_varint(r)
     cdef char name[RECORD_KEY_BYTES]
     cdef Key key = transaction_record_key(b"part", id, name)
     cdef const Item* backup = find_record(s, BACKUP_LOCK_KEY)
@@ -184,7 +185,7 @@ cdef StepAnswer prepare_part(Store* s, Key id, Reader* r) noexcept nogil:
         PART_HEADER_NUMBERS * MAX_VARINT_BYTES + (r.end - r.at))
     if fits:
         put_varint(&part, decider)
-        put_varint(&part, ticket)
+        put_varint(&part, decider_version)
         put_varint(&part, <uint64_t>s.head.now_ms)
         put_varint(&part, timeout_ms)
         part.put(r.at, r.end - r.at)
@@ -228,14 +229,14 @@ cdef bint finish_part(Store* s, Key id, bint commits) noexcept nogil:
 
 
 cdef StepAnswer decide_transaction(Store* s, Key id, Reader* r) noexcept nogil:
-    cdef uint64_t ticket = decode_varint(r)
+    cdef uint64_t decider_version = decode_varint(r)
     cdef Key groups = decode_bytes(r)
     cdef StepAnswer result = step_answer(ANSWER_DONE)
     cdef char name[RECORD_KEY_BYTES]
     cdef bint fits = True
     if r.failed:
         return step_answer(ANSWER_MALFORMED)
-    if not read_horizon(s) <= ticket <= s.versions.head.version:
+    if not read_horizon(s) <= decider_version <= s.versions.head.version:
         return step_answer(ANSWER_TOO_OLD)
     if r.at == r.end:
         fits = finish_part(s, id, True)
@@ -249,10 +250,10 @@ cdef StepAnswer decide_transaction(Store* s, Key id, Reader* r) noexcept nogil:
     return result if fits else step_answer(ANSWER_NO_SPACE)
 
 
-cdef StepAnswer resolve_transaction(Store* s, Key id, uint64_t ticket) noexcept nogil:
+cdef StepAnswer resolve_transaction(Store* s, Key id, uint64_t decider_version) noexcept nogil:
     cdef char name[RECORD_KEY_BYTES]
-    # The write of the horizon raises the version, so that the next ticket is valid.
-    cdef uint64_t horizon = min(ticket, s.versions.head.version) + 1
+    # The write of the horizon raises the version, so that the next decider version is valid.
+    cdef uint64_t horizon = min(decider_version, s.versions.head.version) + 1
     if find_record(s, transaction_record_key(b"made", id, name)) != NULL:
         return step_answer(ANSWER_DONE, 1)
     if horizon > read_horizon(s) and not put_string(
@@ -313,8 +314,8 @@ cdef StepAnswer run_step(Store* s, uint64_t step, Reader* r) noexcept nogil:
     return step_answer(ANSWER_DONE if finish_part(s, id, number != 0) else ANSWER_NO_SPACE)
 
 
-cdef int evaluate_span(
-        Store* s, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil:
+cdef int evaluate_two_phase_step(
+        Store* s, uint64_t waiter_id, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil:
     cdef Reader r = make_reader(request + 1, size - 1)
     cdef uint64_t step = decode_varint(&r)
     cdef Savepoint before
@@ -337,7 +338,7 @@ cdef int evaluate_span(
     return EVALUATION_DONE if step != STEP_LIST or list_parts(s, answer) else EVALUATION_NO_MEMORY
 
 
-cdef Language span_language
-memset(&span_language, 0, sizeof(span_language))
-span_language.evaluate = evaluate_span
-add_language(LANGUAGE_SPAN, &span_language)
+cdef Language two_phase_language
+memset(&two_phase_language, 0, sizeof(two_phase_language))
+two_phase_language.evaluate = evaluate_two_phase_step
+add_language(LANGUAGE_TWO_PHASE, &two_phase_language)

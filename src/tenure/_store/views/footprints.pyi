@@ -1,3 +1,0 @@
-from tenure._store.views.held_state import Snapshot
-
-def look_at(state: Snapshot, footprint: bytes) -> tuple[int, int, int, int]: ...

@@ -1,0 +1,3 @@
+from tenure._store.views.held_state import Snapshot
+
+def validate_reads(state: Snapshot, read_set: bytes) -> tuple[int, int, int, int]: ...
