@@ -5,23 +5,17 @@ A row's floor is the least that the call must do on the same store: the tiny rea
 dictionary and a synced file. The call and its floor alternate, and the table shows the medians of their rounds.
 """
 
-import asyncio
 import hashlib
 import itertools
 import json
 import os
 import random
-import re
-import statistics
 import tempfile
-import time
 from dataclasses import dataclass, replace
 from functools import partial
 
+import call_tables
 import deployments
-import options
-
-ROUND_S = 0.004
 
 # name: (the call, its floor)
 ROWS = {
@@ -228,41 +222,6 @@ def prepare(store, file: int) -> dict:
     }  # fmt: skip
 
 
-def timer(statement: str, names: dict):
-    """Return a coroutine function that runs `statement` a number of times, and returns the seconds for one."""
-    loop = f"for _ in range(count):\n  {statement}"
-    source = f"async def run(count):\n began = now()\n {loop}\n return (now() - began) / count"
-    exec(source, scope := {**names, "now": time.perf_counter})
-    return scope["run"]
-
-
-async def compare(call: str, floor: str, names: dict, rounds: int) -> tuple[float, float]:
-    """Return the call's median time, and the median of its ratio to the floor."""
-    sides = [timer(call, names), timer(floor, names)]
-    counts = [max(1, round(ROUND_S / min([await side(1), await side(2)]))) for side in sides]
-    times = [[await side(count) for side, count in zip(sides, counts, strict=True)] for _ in range(rounds)]
-    return statistics.median(own for own, _ in times), statistics.median(own / least for own, least in times)
-
-
-def main() -> None:
-    parser = options.parser(__doc__)
-    parser.add_argument("--rounds", type=int, default=15)
-    parser.add_argument("--only", default="", help="time only the rows whose name matches this regular expression")
-    parser.add_argument("--kinds", nargs="+", choices=deployments.KINDS, default=deployments.KINDS)
-    arguments = options.parse(parser, rounds=1, kinds=["leader"])
-    cells: dict[str, list[str]] = {name: [] for name in ROWS if re.search(arguments.only, name)}
-    for kind in arguments.kinds:
-        with deployments.opened(kind) as store, tempfile.TemporaryFile() as file:
-            names = prepare(store, file.fileno())
-            for name, row in cells.items():
-                seconds, ratio = asyncio.run(compare(*ROWS[name], names, arguments.rounds))
-                row.append(f"{seconds * 1e6:,.{2 if seconds < 1e-5 else 0}f} µs, {ratio:,.1f}")
-    for line in (
-        ["time, and its ratio to the floor", *arguments.kinds],
-        *([name, *row] for name, row in cells.items()),
-    ):
-        print(f"| {line[0]:32} |", *(f"{cell:>19} |" for cell in line[1:]))
-
-
 if __name__ == "__main__":
-    main()
+    with tempfile.TemporaryFile() as synced:
+        call_tables.main(__doc__, ROWS, partial(prepare, file=synced.fileno()), deployments.KINDS)

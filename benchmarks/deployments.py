@@ -1,14 +1,20 @@
-"""Opens a store of three members in one of the ways that applications do. The other members run in a child process."""
+"""Opens a store in one of the ways that applications do. Members that are not embedded run in child processes."""
 
 import contextlib
 import multiprocessing
+import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator
+from pathlib import Path
 
 import tenure
+from tenure.coordinator import KeyValueMachine, ShardedCoordinator
+from tenure.engine import NativeEngine
 from tenure.engine._opening import free_addresses
 
 KINDS = ("leader", "follower", "shared", "connect")  # "shared" is a worker beside a follower
+GROUP_KINDS = ("groups", "connect-groups")  # three groups of one member: in this process, or each in its own
 
 
 def run_members(directory, ids, wanted_leader, group, redis, ready, over) -> None:
@@ -23,9 +29,41 @@ def run_members(directory, ids, wanted_leader, group, redis, ready, over) -> Non
         over.wait()
 
 
+def opened(kind: str) -> contextlib.AbstractContextManager:
+    """Open a store of one of the `KINDS` or `GROUP_KINDS`, with default settings."""
+    if kind in GROUP_KINDS:
+        return embedded_groups() if kind == "groups" else served_groups()
+    return three_members(kind)
+
+
 @contextlib.contextmanager
-def opened(kind: str) -> Iterator[tenure.Store]:
-    """Yield a store of one of the `KINDS`, with default settings."""
+def embedded_groups() -> Iterator[tenure.KeyValue]:
+    member = {"cluster_id": "shop", "member_id": 1, "members": {1: "127.0.0.1:0"}, "groups": 3}
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        NativeEngine(KeyValueMachine(), directory=directory, **member) as engine,
+    ):
+        yield ShardedCoordinator.over(engine).kv
+
+
+@contextlib.contextmanager
+def served_groups() -> Iterator[tenure.KeyValue]:
+    peers, redis = free_addresses((1, 2, 3)), free_addresses((1, 2, 3))
+    members = (
+        f'[members.{id}]\ngroup = {id - 1}\npeer = "{peers[id]}"\nredis = "{redis[id]}"\ndirectory = "{id}"\n'
+        for id in peers
+    )
+    with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
+        Path(directory, "shop.toml").write_text('cluster = "shop"\n' + "".join(members), encoding="utf-8")
+        for id in peers:
+            command = [sys.executable, "-m", "tenure.cli", "serve", "shop.toml", "--id", str(id)]
+            quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+            stack.callback(stack.enter_context(subprocess.Popen(command, cwd=directory, **quiet)).terminate)
+        yield stack.enter_context(tenure.connect("+".join(redis.values()), timeout=60))
+
+
+@contextlib.contextmanager
+def three_members(kind: str) -> Iterator[tenure.Store]:
     group, redis = {"cluster": "shop", "members": free_addresses((1, 2, 3))}, free_addresses((1, 2, 3))
     context = multiprocessing.get_context("spawn")
     ready, over = context.Event(), context.Event()

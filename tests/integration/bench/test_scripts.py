@@ -17,11 +17,12 @@ from tests.harness.speed import fast_enough
 pytestmark = [pytest.mark.undisturbed("a benchmark measures time"), pytest.mark.uninstrumented]
 
 FOLDER = ROOT / "benchmarks"
-NO_SCRIPTS = {"conftest", "deployments", "distributions", "observers", "options", "worker_pauses"}
+NO_SCRIPTS = {"call_tables", "conftest", "deployments", "distributions", "observers", "options", "worker_pauses"}
 SCRIPTS = sorted({path.stem for path in FOLDER.glob("*.py") if not path.stem.startswith("test_")} - NO_SCRIPTS)
 # A pattern for the last result that each script prints.
 ENDS = {
     "apply": r"get of one key, Python, ns +\d",
+    "arguments": r"watch, open and close +\| +\d",
     "attached": r"holder killed, leader of three +\d",
     "awaited_writes": r"store.aio.set +[1-9].* redis.asyncio .* ratio \d",
     "backlogs": r"elections: \d",
