@@ -7,6 +7,7 @@ are marked `system`.
 import asyncio
 import contextlib
 import dataclasses
+import enum
 import inspect
 import math
 import queue
@@ -53,6 +54,15 @@ def test_set_get_and_delete(store):
     store.set("a", b"1")
     assert (store.get("a"), store.get(bytearray(b"a"), timeout=HANG_S), store.exists(b"a")) == (b"1", b"1", True)
     assert (store.delete("a", "b"), store.delete("a"), store.delete()) == (1, 0, 0)
+
+
+def test_subclasses_of_str_and_bytes_are_stored_as_their_contents(store):
+    raw, name = type("Raw", (bytes,), {}), enum.StrEnum("Name", "A B")
+    store.set(raw(b"a"), raw(b"1"))
+    store.set_many({name.B: raw(b"2")})
+    store.run(lambda transaction: transaction.set(raw(b"c"), raw(transaction[name.A])))
+    assert store.get_many([name.A, raw(b"b"), "c"]) == [b"1", b"2", b"1"]
+    assert (store.get(raw(b"b")), store.get(name.B), store.delete(raw(b"a"), name.B)) == (b"2", b"2", 2)
 
 
 def test_get_set_and_delete_multiple_keys(store):
