@@ -39,6 +39,7 @@ cdef enum:
 BUSY = object()
 cdef object busy = BUSY
 cdef object timedelta_type = datetime.timedelta
+cdef object zero_duration = datetime.timedelta(0)
 cdef object coroutine_type = types.CoroutineType
 cdef object generator_type = types.GeneratorType
 cdef object async_generator_type = types.AsyncGeneratorType
@@ -216,12 +217,14 @@ cdef class StateLock:
         self.word.fetch_and(~<uint32_t>WRITER_BIT, memory_order_release)
 
 
-cdef inline bint is_plain_duration(object given) noexcept:
-    return type(given) is float or type(given) is int or type(given) is timedelta_type
+cdef inline bint is_plain_duration(object given) except -1:
+    return type(given) is not bool and isinstance(given, (float, int, timedelta_type))
 
 
 cdef inline bint is_valid_age(object given) except -1:
-    return is_plain_duration(given) and (given.days if type(given) is timedelta_type else given) >= 0
+    if isinstance(given, (float, int)):
+        return type(given) is not bool and given >= 0
+    return isinstance(given, timedelta_type) and given >= zero_duration
 
 
 @cython.final

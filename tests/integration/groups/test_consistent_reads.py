@@ -48,6 +48,14 @@ READS = {
 each_read = pytest.mark.parametrize("read", READS.values(), ids=READS)
 
 
+def test_get_many_with_max_age_reads_each_key_from_its_group(stores):
+    store, (_, *keys) = stores[0], fresh_keys()
+    store.set_many({key: key.encode() for key in keys[1:]})
+    assert store.get_many(keys, max_age=60) == [None, *map(str.encode, keys[1:])]
+    with pytest.raises(InvalidArgument, match="max_age"):
+        store.get_many(keys, max_age=-1)
+
+
 @each_read
 def test_read_never_shows_a_later_write_without_an_earlier_one(stores, read):
     (store, other), (prefix, first, _, last) = stores, fresh_keys()
