@@ -28,12 +28,14 @@ class RefreshableSettings(Protocol):
 
 # Keyed by prefix. All stores share this registry, since two stores can be connected to the same group.
 followers: dict[bytes, set[RefreshableSettings]] = {}
-registered_prefix_lengths: set[int] = set()  # the lengths of the registered prefixes
+prefix_lengths: list[int] = []  # a list, because another thread may append to it during a loop
+NOBODY: frozenset[RefreshableSettings] = frozenset()
 
 
 def add(settings: RefreshableSettings) -> None:
     """Register a settings object, so that writes to its keys wait for it. Thread-safe."""
-    registered_prefix_lengths.add(len(settings.prefix))
+    if (length := len(settings.prefix)) not in prefix_lengths:
+        prefix_lengths.append(length)
     followers.setdefault(settings.prefix, set()).add(settings)
 
 
@@ -56,11 +58,12 @@ async def wait_until_visible_async(keys: Iterable[Key], deadline: float | None) 
         await settings.refresh_async(deadline - now_s())
 
 
-def affected_followers(keys: Iterable[Key]) -> set[RefreshableSettings]:
-    affected: set[RefreshableSettings] = set()
-    prefix_lengths = tuple(registered_prefix_lengths.copy())
-    for key in map(key_bytes, keys):
+def affected_followers(keys: Iterable[Key]) -> frozenset[RefreshableSettings]:
+    """Return the settings objects that follow any of `keys`."""
+    affected = NOBODY
+    for given in keys:
+        key = given if type(given) is bytes else key_bytes(given)
         for length in prefix_lengths:
             if candidates := followers.get(key[:length]):
-                affected.update(settings for settings in candidates.copy() if settings.follows(key))
+                affected |= {settings for settings in candidates.copy() if settings.follows(key)}
     return affected
