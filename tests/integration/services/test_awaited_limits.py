@@ -1,9 +1,11 @@
 """An awaited limit without a timeout gives up only if the group is silent while the event loop is listening."""
 
 import asyncio
+import contextvars
 import gc
 import logging
 import time
+import weakref
 
 import pytest
 from tests.harness.ports import free_addresses
@@ -11,6 +13,7 @@ from tests.harness.product_timeouts import ENDLESS_S
 from tests.harness.waiting import HANG_S
 
 import tenure
+from tenure._api import commands
 from tenure._services.limits import direct, limiter
 from tenure.errors import InvalidArgument, Timeout
 
@@ -70,6 +73,46 @@ def test_outage_ends_every_wait_and_names_its_cause(long_timeouts, is_loop_busy)
         errors = asyncio.run(ask())
     assert [type(error) for error in errors] == [Timeout] * 3
     assert "refused" in str(errors[0])
+
+
+def test_outage_after_answered_requests_ends_the_wait_on_every_event_loop(connect, long_timeouts):
+    async def ask():
+        assert await store.aio.limit("k", 5, per=HOUR, timeout=HANG_S)
+        with long_timeouts.context() as patch:
+            patch.setattr(store._backend, "send_async", lambda *_: asyncio.sleep(0, answer))
+            assert await store.aio.limit("k", 5, per=HOUR)
+            patch.setattr(store._backend, "send_async", lambda *_: asyncio.Event().wait())
+            for _ in range(2):
+                with pytest.raises(Timeout):
+                    await asyncio.wait_for(store.aio.limit("k", 5, per=HOUR), HANG_S)
+
+    long_timeouts.setattr(limiter, "OUTAGE_S", 0.1)
+    store = connect()
+    answer = store._backend.send(commands.count([(b"other", 1, 1000)]), HANG_S)
+    for _ in range(2):
+        asyncio.run(ask())
+
+
+def test_finished_request_leaves_its_context_to_be_freed(connect, long_timeouts):
+    async def handle():
+        request.set(body := asyncio.Event())
+        assert await store.aio.limit("k", 5, per=HOUR)
+        return weakref.ref(body)
+
+    async def serve():
+        assert await store.aio.limit("k", 5, per=HOUR, timeout=HANG_S)  # connects
+        body = await asyncio.create_task(handle())
+        await asyncio.sleep(0)
+        gc.collect()
+        return body()
+
+    async def send(request, timeout_s):
+        return store._backend.send(request, timeout_s)
+
+    long_timeouts.setattr(limiter, "OUTAGE_S", HANG_S)
+    store, request = connect(), contextvars.ContextVar[asyncio.Event]("request")
+    long_timeouts.setattr(store._backend, "send_async", send)
+    assert asyncio.run(serve()) is None
 
 
 def test_request_without_a_timeout_gives_up_behind_a_write_with_a_long_one(long_timeouts):

@@ -49,9 +49,15 @@ def run_steps[T](backend: Backend, steps: Steps[T], deadline: float | None, *, i
         reply = outcome(send(step, left_s)) if isinstance(step, bytes) else read(backend, *step, left_s)
 
 
-async def run_steps_async[T](backend: Backend, steps: Steps[T], deadline: float | None, *, is_traced: bool = True) -> T:
-    """The asyncio version of `run_steps`."""
-    send = partial(tracing.send_async, backend) if is_traced else backend.send_async
+async def run_steps_async[T](
+    backend: Backend, steps: Steps[T], deadline: float | None, note_reply: Callable[[], None] | None = None
+) -> T:
+    """The asyncio version of `run_steps`.
+
+    A `Limiter` passes `note_reply`, which is called whenever the group answers. Its writes can serve several callers,
+    so they get no spans of their own.
+    """
+    send = partial(tracing.send_async, backend) if note_reply is None else backend.send_async
     reply = None
     while True:
         try:
@@ -63,19 +69,8 @@ async def run_steps_async[T](backend: Backend, steps: Steps[T], deadline: float 
             reply = outcome(await send(step, seconds_until(deadline)))
         else:
             reply = await read_async(backend, *step, seconds_until(deadline))
-
-
-def reporting_replies[T](steps: Steps[T], note_reply: Callable[[], None]) -> Steps[T]:
-    """Wrap a procedure, so that `note_reply` is called whenever the group answers one of its requests."""
-    reply = None
-    while True:
-        try:
-            step = steps.send(reply)
-        except StopIteration as end:
-            result: T = end.value
-            return result
-        reply = yield step
-        note_reply()
+        if note_reply is not None:
+            note_reply()
 
 
 # ----------------------------------------------------------------------------------------- procedures for a single call

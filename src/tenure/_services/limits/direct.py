@@ -19,14 +19,14 @@ import threading
 import weakref
 from functools import partial
 from typing import Any, NamedTuple
-lazy from collections.abc import Callable
+lazy from collections.abc import Awaitable, Callable
 
 from tenure._api import commands
 from tenure._process.clock import now_s
 from tenure._services.limits import counters
 from tenure._services.limits.sender import MAX_BATCH_WINDOWS, NO_ANSWER_ERROR, diagnosis_async
 from tenure._services.limits.silence import Silence
-from tenure._services.limits.windows import Decision, PendingDecision, Window, counter_key_and_ttl
+from tenure._services.limits.windows import Decision, PendingDecision, Window, counter_key_and_ttl, new_tuple
 from tenure.errors import TenureError, Timeout
 lazy from tenure._api.backend import Backend
 lazy from tenure._services.limits.counters import Batch, Steps
@@ -86,6 +86,7 @@ class DirectCounts:
         self._writing_thread = NO_WRITER  # its id, and until when it counts as writing
         # By the id of the event loop. Held weakly, since a loop may be dropped while its tasks wait.
         self._queues: dict[int, weakref.ref[LoopQueue]] = {}
+        self._silences = weakref.WeakValueDictionary[int, Silence]()  # each lasts while its timer is running
 
     def count(self, name: Name, limit: int, cost: int, deadline: float) -> Decision | None:
         """Count a request and return its decision, or None if the caller must ask `Sender`."""
@@ -104,15 +105,27 @@ class DirectCounts:
         finally:
             self._writing_thread = NO_WRITER
 
-    async def count_async(self, name: Name, limit: int, cost: int, deadline: float | None) -> Decision | None:
+    def count_async(self, name: Name, limit: int, cost: int, deadline: float | None) -> Awaitable[Decision | None]:
         """The asyncio version of `count`. Without a `deadline`, it gives up once the group has fallen silent."""
         check_name(name)
         loop = asyncio.get_running_loop()
         task, reference = asyncio.current_task(loop), self._queues.get(id(loop))
         queue = None if reference is None else reference()
         if queue is None or queue.writer is None or queue.writer is task or queue.writer.done():
-            queue = LoopQueue(task, Silence(loop, self._max_silence_s()))
-            return await self._write_first(loop, queue, name, limit, cost, deadline)
+            if (silence := self._silences.get(id(loop))) is None:
+                silence = self._silences[id(loop)] = Silence(loop, self._max_silence_s())
+            return self._write_first(loop, LoopQueue(task, silence), name, limit, cost, deadline)
+        return self._join_next_write(loop, queue, name, limit, cost, deadline)
+
+    async def _join_next_write(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        queue: LoopQueue,
+        name: Name,
+        limit: int,
+        cost: int,
+        deadline: float | None,
+    ) -> Decision | None:
         if not is_plain(name, limit, cost):
             return None
         future: asyncio.Future[Decision | Exception | None] = loop.create_future()
@@ -144,14 +157,17 @@ class DirectCounts:
         steps = self._count_alone(name, limit, cost)
         try:
             self._queues[id(loop)] = weakref.ref(queue)
-            return await self._write(queue.silence, steps, [deadline])
+            if deadline is None:
+                return await self._write_until_silence(queue.silence, steps, 0.0)
+            return await counters.run_steps_async(self._backend, steps, deadline, queue.silence.note_reply)
         except TenureError as error:
             if (failure := self._sender.report_failure(error)) is error:
                 raise
             raise failure from error
         finally:
             # The loop is not running if this coroutine is being garbage-collected.
-            if asyncio._get_running_loop() is loop and not all(waiter.answer.done() for waiter in queue.waiters):
+            is_needed = queue.waiters and not all(waiter.answer.done() for waiter in queue.waiters)
+            if is_needed and asyncio._get_running_loop() is loop:
                 queue.writer = loop.create_task(self._write_waiting(loop, queue))
             else:
                 self._retire(loop, queue)
@@ -179,8 +195,13 @@ class DirectCounts:
                 batch[window := windows.setdefault(name, Window(name, now))] = []
             questions.append(question := PendingDecision(window, limit, cost))
             batch[window].append(question)
+        deadlines = [waiter.deadline for waiter in waiters if waiter.deadline is not None]
+        steps, latest = counters.count_batch(batch), max(deadlines, default=now)
         try:
-            await self._write(silence, counters.count_batch(batch), [waiter.deadline for waiter in waiters])
+            if len(deadlines) < len(waiters):
+                await self._write_until_silence(silence, steps, latest)
+            else:
+                await counters.run_steps_async(self._backend, steps, latest, silence.note_reply)
         except Exception as error:  # noqa: BLE001 - passed on to the callers
             failure = self._sender.report_failure(error)
             for waiter in waiters:
@@ -190,24 +211,15 @@ class DirectCounts:
             for waiter, question in zip(waiters, questions, strict=True):
                 answer(waiter.answer, question.outcome)
 
-    async def _write[T](self, silence: Silence, steps: Steps[T], deadlines: list[float | None]) -> T:
-        """Run `steps` until the last of its callers has given up.
+    async def _write_until_silence[T](self, silence: Silence, steps: Steps[T], latest: float) -> T:
+        """Run `steps` for a caller without a deadline, but at least until `latest`, the other callers' last deadline.
 
-        The backend would count the time in which the event loop was blocked. So for a caller without a deadline, the
-        write gets a long timeout, and is cancelled if the group falls silent.
+        The backend would count the time in which the event loop was blocked. So the write gets a long timeout, and is
+        cancelled if the group falls silent.
         """
-        run = partial(
-            counters.run_steps_async,
-            self._backend,
-            counters.reporting_replies(steps, silence.note_reply),
-            is_traced=False,
-        )
-        now = now_s()
-        latest = max((deadline for deadline in deadlines if deadline is not None), default=now)
-        if None not in deadlines:
-            return await run(latest)
+        backend, now = self._backend, now_s()
         if (task := asyncio.current_task()) is None:  # nothing can cancel a coroutine that is driven by hand
-            return await run(now + silence.limit_s)
+            return await counters.run_steps_async(backend, steps, now + silence.limit_s, silence.note_reply)
         limit = asyncio.timeout(None)
 
         def give_up() -> None:
@@ -217,13 +229,14 @@ class DirectCounts:
         try:
             async with limit:
                 silence.watch(give_up)
-                return await run(max(latest, now + MAX_WRITE_S))
+                deadline = max(latest, now + MAX_WRITE_S)
+                return await counters.run_steps_async(backend, steps, deadline, silence.note_reply)
         except TimeoutError:
             if not limit.expired():
                 raise
         finally:
             silence.forget(give_up)
-        raise Timeout(f"no reply arrived for {silence.limit_s:g} s{await diagnosis_async(self._backend)}")
+        raise Timeout(f"no reply arrived for {silence.limit_s:g} s{await diagnosis_async(backend)}")
 
     def _retire(self, loop: asyncio.AbstractEventLoop, queue: LoopQueue) -> None:
         queue.writer = None
@@ -236,7 +249,7 @@ class DirectCounts:
             count, left_ms = commands.decode_counter((yield commands.count([(counter, cost, per_ms)]))[0])
             if count < limit:  # the common case needs no window
                 self._sender.report_success()
-                return Decision(True, limit - count, 0.0)
+                return new_tuple(Decision, (True, limit - count, 0.0))
             question = PendingDecision(Window(name, now := now_s()), limit, cost)
             question.window.set_end_from_ttl(left_ms, asked_at, now)
             counters.confirm_count(question.window, count, 0, [question], now)

@@ -304,7 +304,7 @@ class Sender:
 
     async def _run_steps(self, batch: Batch, steps: Steps[None]) -> bool:
         try:
-            await counters.run_steps_async(self._backend, counters.reporting_replies(steps, self._note_reply), None)
+            await counters.run_steps_async(self._backend, steps, None, self._note_reply)
         except Exception as error:  # noqa: BLE001 - passed on to the callers
             return self._fail(batch, error)
         counters.refuse_uncounted(batch)

@@ -3,8 +3,12 @@
 A loop that is blocked can neither send requests nor read replies, so the time that passes meanwhile says nothing about
 the group. A timer therefore ticks while anyone is waiting, and a late tick counts as two ticks at most. However busy
 the loop is, it gets `TICKS / 2` iterations to hear from the group, and a wait in an outage still ends.
+
+Starting and cancelling a timer is a large part of a request's cost. So the timer keeps running after the last wait, and
+stops at the first tick at which nobody is waiting.
 """
 
+from contextvars import Context
 from itertools import takewhile
 lazy import asyncio
 lazy from collections.abc import Callable
@@ -29,14 +33,14 @@ class Silence:
         """Call `give_up` once the group has been silent for `limit_s`, counted from now."""
         if self._timer is None:
             self._advance()
+        elif not self._waits and now_s() - self._ticked_at > self._tick_s:  # a signal may have interrupted `_tick`
+            self._timer.cancel()
+            self._advance()
         self._waits[give_up] = self._listened_s()
 
     def forget(self, give_up: Callable[[], object]) -> None:
         """Undo `watch`, unless `give_up` has already been called."""
         self._waits.pop(give_up, None)
-        if not self._waits and (timer := self._timer) is not None:
-            self._timer = None
-            timer.cancel()
 
     def note_reply(self) -> None:
         """Renew all waits, because the group has answered a request."""
@@ -46,11 +50,12 @@ class Silence:
         return self._last_tick + min(now_s() - self._ticked_at, 2 * self._tick_s)
 
     def _advance(self) -> None:
-        self._timer = self._loop.call_later(self._tick_s, self._tick)
+        # The timer serves many requests, so it must not keep the context of the first one alive.
+        self._timer = self._loop.call_later(self._tick_s, self._tick, context=Context())
         self._last_tick, self._ticked_at = self._listened_s(), now_s()
 
     def _tick(self) -> None:
-        if not self._waits:  # a signal has interrupted `watch` or `forget`
+        if not self._waits:
             self._timer = None
             return
         self._advance()
