@@ -1,6 +1,7 @@
 """Rate limits are exact by default, and within the documented error otherwise. Connections simulate processes."""
 
 import asyncio
+import enum
 import itertools
 import signal
 import sys
@@ -225,7 +226,13 @@ def test_counts_far_below_the_limit_are_flushed_less_often(cluster, connect):
     assert sum(store.limit("k", 2000, per=HOUR, exact=False).allowed for _ in range(2000)) == 2000 - requests
 
 
-@pytest.mark.parametrize(("key", "exact"), [("k", None), (b"k", False), ("größe", False), ("k", False)])
+class Action(enum.StrEnum):
+    LOGIN = "log\0in"
+
+
+@pytest.mark.parametrize(
+    ("key", "exact"), [("k", None), (b"k", False), ("größe", False), ("k", False), (Action.LOGIN, False)]
+)
 def test_compiled_fast_path_matches_the_python_limiter(key, exact, monkeypatch):
     monkeypatch.setattr("tenure._services.limits.refusals.MAX_NOTICES_PER_PERIOD", 0)
 
@@ -248,6 +255,13 @@ def test_compiled_fast_path_matches_the_python_limiter(key, exact, monkeypatch):
     counts = (-5, 0, 3, 76, 77, 80, 2**63 - 1)
     for case in itertools.product((0, 4, 80, 2**70), (1, 3), counts, (0, 1, 3, 7, 8), (-1, 1000), (-100, 200)):
         assert outcomes("decide_quickly", *case) == outcomes("decide_now", *case), case
+
+
+def test_equal_keys_of_different_types_share_a_limit(store):
+    keys = [Action.LOGIN, Action.LOGIN.value, Action.LOGIN.encode()]
+    assert [store.limit(key, 1000, per=3600, exact=False).remaining for key in keys * 2] == list(range(999, 993, -1))
+    with pytest.raises(InvalidArgument, match="UTF-8"):
+        store.limit("\ud800", 1000, per=3600, exact=False)
 
 
 @pytest.mark.parametrize("tally", [codec.Tally, codec_python.Tally])

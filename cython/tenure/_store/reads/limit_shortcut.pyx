@@ -13,6 +13,8 @@ from libc.stdint cimport int64_t
 from libcpp.atomic cimport atomic
 
 from tenure._core.compiled cimport clock_now_ns
+from tenure._store.tree.compiled cimport Key
+from tenure._store.views.compiled cimport try_parse_key
 
 from datetime import timedelta
 
@@ -77,19 +79,18 @@ cdef class LimitShortcut:
 
     def decide_now(self, key, limit, per, cost, sliding, exact):
         """Decide a request as `Limiter.decide_now` does. Uncommon cases go to the Python fallback, `otherwise`."""
-        window = None
+        cdef Key name
         if type(per) is duration:
             per = per.total_seconds()
         if (
             sliding is False and type(limit) is int and type(cost) is int and 0 < cost <= limit < MAX_FAST_LIMIT
-            and (type(per) is int or type(per) is float)
+            and (type(per) is int or type(per) is float) and try_parse_key(key, &name)
         ):
-            if type(key) is bytes:
-                window = self.windows.get((key, per, False))
-            elif type(key) is str and key.isascii():
-                window = self.windows.get(((<str>key).encode("ascii"), per, False))
-        if window is not None and (decision := self.decide(window, limit, cost, exact)) is not None:
-            return decision
+            window = self.windows.get((key if type(key) is bytes else name.bytes[:name.size], per, False))
+            if window is None and exact is None:
+                return None     # only the group can decide
+            if window is not None and (decision := self.decide(window, limit, cost, exact)) is not None:
+                return decision
         return self.otherwise(key, limit, per, cost, sliding, exact)
 
     cdef object decide(self, window, int64_t limit, int64_t cost, exact):
