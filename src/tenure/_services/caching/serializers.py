@@ -19,7 +19,7 @@ from functools import cached_property
 from typing import Any
 lazy from collections.abc import Callable
 
-from tenure._api.json_values import encode_json, has_converted_keys, make_encoder
+from tenure._api.json_values import encode_json, fast_decoder, from_json, has_converted_keys, make_encoder
 from tenure._process.signals import is_from_signal_handler
 from tenure._services.caching.converted_results import ResultConverter
 from tenure._services.caching.pickling import pickle_result
@@ -42,9 +42,10 @@ CHANGED_ERROR = (
 )
 UNRESOLVED_HINT = "{}. The return annotation names {}, which is not defined at run time"
 SIGNATURE_PATTERN, MAX_SIGNATURE_BYTES = re.compile(rb" #[0-9a-f]{16}!?\Z"), 19
+MAX_SHORT_BYTES = 64  # up to this length of a stored result, no parser is much faster than `scan_json`
 
 decoder: Any = json.JSONDecoder()
-parse_json, scan_json = decoder.raw_decode, decoder.scan_once  # `json.loads` would dominate the cost of a cache hit
+scan_json = decoder.scan_once  # `json.loads` would dominate the cost of a cache hit
 
 encode_with_enums = make_encoder(default=operator.attrgetter("_value_")).encode
 
@@ -66,6 +67,17 @@ def is_signed(value: bytes) -> bool:
 def has_other_signature(value: bytes, signature: bytes) -> bool:
     """Whether a stored result belongs to another function, or to another variant of the call."""
     return is_signed(value) and signature not in value[-MAX_SIGNATURE_BYTES:]
+
+
+def parse_result(value: bytes, end: int) -> Any:
+    """Decode the JSON at the start of a stored result, whose marks and signature begin at `end`."""
+    # Checking the last byte avoids parsing twice if a random number follows the JSON.
+    if value[end - 1] in b']}"' and fast_decoder() is not None:
+        try:
+            return from_json(b"", value[:end])
+        except InvalidArgument:  # other bytes follow the JSON
+            pass
+    return decoder.raw_decode(value.decode())[0]
 
 
 class JsonResults:
@@ -145,17 +157,19 @@ class JsonResults:
 
         def load(value: bytes) -> Any:
             if value.endswith(signature):
-                return scan_json(value.decode(), 0)[0]
+                if len(value) <= MAX_SHORT_BYTES:
+                    return scan_json(value.decode(), 0)[0]
+                return parse_result(value, -len(signature))
             if value.endswith(signature + CONVERTED_KEYS_MARK):
                 end = -len(signature) - len(CONVERTED_KEYS_MARK)
                 if value.endswith(TYPED_MARK, 0, end):
-                    return (self._restore_classes or self._restore)(parse_json(value.decode())[0])
+                    return (self._restore_classes or self._restore)(parse_result(value, end - len(TYPED_MARK)))
                 if value.endswith(RECORD_MARK, 0, end):
                     return self._converter.load(value[: end - len(RECORD_MARK)])
-                return self._restore(parse_json(value.decode())[0])
+                return self._restore(parse_result(value, end))
             if is_signed(value):
                 raise OtherFunction
-            return parse_json(value.decode())[0]
+            return parse_result(value, len(value))
 
         return load
 
