@@ -8,5 +8,6 @@ include "copy_reads.pyx"        # reads from a copy that follows an external log
 include "hash_slots.pyx"        # which group owns a key
 include "lease_reads.pyx"       # reads under a lease or a grant
 include "json_reads.pyx"        # `store.json.get`
+include "cache_keys.pyx"        # the key of a cached function's call
 include "limit_shortcut.pyx"    # the rate limiter's fast path
 include "settings_reads.pyx"    # a field of a settings object

@@ -6,6 +6,7 @@ other calls go to a `Computation`, which queries the store and computes the valu
 
 import functools
 import inspect
+import itertools
 from dataclasses import dataclass, replace
 from typing import Any, overload
 lazy from collections.abc import Callable
@@ -18,7 +19,14 @@ from tenure._services.caching.annotations import ReturnAnnotation
 from tenure._services.caching.computation import MISSING, Computation, generation_in, side_key, try_load
 from tenure._services.caching.digests import digest_of
 from tenure._services.caching.invalidation import Invalidator
-from tenure._services.caching.keys import HASH_CHARACTERS, INDEX_PREFIX, MAX_MEMOIZED_KEYS, KeyBuilder, is_small_scalar
+from tenure._services.caching.keys import (
+    HASH_CHARACTERS,
+    INDEX_PREFIX,
+    MAX_MEMOIZED_KEYS,
+    PLAIN_VARIANT,
+    KeyBuilder,
+    is_small_scalar,
+)
 from tenure._services.caching.methods import Method, may_be_method
 from tenure._services.caching.ownership import NameOwnership
 from tenure._services.caching.protocols import Cached
@@ -28,9 +36,12 @@ lazy from tenure._services.caching.computation import Policy
 lazy from tenure._services.caching.protocols import Inferred, InferredMethod, TakesSelf
 lazy from tenure._services.caching.store_calls import AsyncCalls
 
-type Reader = Callable[[tuple[Any, ...], dict[str, Any]], tuple[Entry, Any]]
+type Reader = Callable[[tuple[Any, ...], dict[str, Any]], Any]
 
 UNSTORED = signature_of(b"", b"")  # the signature of a result that only passes through the serializer
+# Once a function has had more different calls than it can remember, only one in this many simple hits gets an `Entry`.
+# Frequent calls are soon remembered again, and the others do not pay for an entry that they would never use.
+HITS_PER_NEW_ENTRY = 256
 
 
 @dataclass(slots=True)
@@ -78,6 +89,10 @@ class Entry:
         if self.name in self.remembered:
             self.remembered[self.name] = entry
         return entry
+
+
+def are_small_scalars(args: tuple[object, ...], kwargs: dict[str, object]) -> bool:
+    return all(map(is_small_scalar, (*args, *kwargs.values()) if kwargs else args))
 
 
 async def mark_evictable(calls: AsyncCalls) -> None:
@@ -157,32 +172,51 @@ class Decorator:
     ) -> Reader:
         """Return a function that looks up a call's result in local memory. This is the hot path.
 
-        The function returns the call's `Entry` and the cached value. The value is None on a miss, or if the read would
-        require contacting the leader.
+        The function returns the result. On a miss, or if the read would require contacting the leader, it returns the
+        call's `Entry` instead.
         """
         remembered: dict[object, Entry] = {}  # by the arguments if they are small scalars, or else by their `Call`
         store, database = self._store, self._database
         digest = functools.cache(lambda: digest_of(function, store) + annotation.layout)
+        simple_key, has_overflowed, turns = keys.simple_keys().of, False, itertools.count()
+        load_plain: Callable[[bytes], Any] | None = None  # known once a call may be cached
 
         @functools.lru_cache(MAX_MEMOIZED_KEYS)
         def signed(variant: bytes) -> tuple[bytes, Callable[[bytes], Any]]:
             return (signature := signature_of(digest(), variant)), loader(signature)
 
+        def reads_of(key: bytes) -> LeaseReads:
+            return store if store._groups.sole_backend else LeaseReads(*store._groups.owner_of_keys([key]).lease_source)
+
+        def read_without_entry(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+            """Return the result of a simple call, or `MISSING` if it is not in memory or the call gets an entry."""
+            if load_plain is None or (key := simple_key(args, kwargs)) is None:
+                return MISSING
+            if not (has_overflowed and next(turns) % HITS_PER_NEW_ENTRY) and are_small_scalars(args, kwargs):
+                return MISSING
+            if (view := reads_of(key)._view_now([key])) is UNDECIDED:
+                return MISSING
+            value = view.get(key, False, database)
+            return MISSING if value is None or value is UNDECIDED else try_load(load_plain, key, value)
+
         def look_up(call: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Entry:
+            nonlocal has_overflowed, load_plain
             if (found := keys.of(args, kwargs)) is None or not may_cache():
                 return Entry(None, b"", b"", [], store, UNSTORED, loader(UNSTORED), remembered, None)
-            if not all(map(is_small_scalar, (*args, *kwargs.values()))) and (known := remembered.get(call := found)):
+            if not are_small_scalars(args, kwargs) and (known := remembered.get(call := found)):
                 return known
             key, index, variant = found
-            reads = store if store._groups.sole_backend else LeaseReads(*self._data(key).backend.lease_source)
-            signature, load = signed(variant)
+            reads, (signature, load) = reads_of(key), signed(variant)
+            if variant == PLAIN_VARIANT:
+                load_plain = load
             item, read_keys = (key[-HASH_CHARACTERS:], [key, index]) if index else (b"", [key])
             if len(remembered) >= MAX_MEMOIZED_KEYS:
+                has_overflowed = True
                 remembered.clear()
             entry = remembered[call] = Entry(key, index, item, read_keys, reads, signature, load, remembered, call)
             return entry
 
-        def read(args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[Entry, Any]:
+        def read(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
             # Include the types, since 1 == True.
             call: object = (args, type(args[0])) if len(args) == 1 else (args, *map(type, args))
             if kwargs:
@@ -192,15 +226,23 @@ class Decorator:
             except TypeError:  # an argument cannot be hashed
                 entry = None
             if entry is None:
+                if (result := read_without_entry(args, kwargs)) is not MISSING:
+                    return result
                 entry = look_up(call, args, kwargs)
             if (key := entry.key) is None or (view := entry.reads._view_now(entry.keys)) is UNDECIDED:
-                return entry, None
+                return entry
             if (index := entry.index) and (listed := view.get(index, False, database)) != entry.listing:
                 if listed is UNDECIDED or listed is None or entry.item not in listed:
-                    return entry, None
+                    return entry
                 entry.listing = listed
-            value = view.get(key, False, database)
-            return entry, None if value is UNDECIDED else value
+            if (value := view.get(key, False, database)) is None or value is UNDECIDED:
+                return entry
+            try:
+                return entry.load(value)
+            except Exception as error:  # another signature, or a bad entry that `Computation` will replace
+                if is_from_signal_handler(error):
+                    raise
+            return entry if (result := self._load_side_entry(entry)) is MISSING else result
 
         return read
 
@@ -216,16 +258,8 @@ class Decorator:
             return result
 
         def call(*args: Any, **kwargs: Any) -> Any:
-            entry, value = read(args, kwargs)
-            if value is not None:
-                try:
-                    return entry.load(value)
-                except Exception as error:  # another signature, or a bad entry that `Computation` will replace
-                    if is_from_signal_handler(error):
-                        raise
-                if (result := self._load_side_entry(entry)) is not MISSING:
-                    return result
-            return miss(entry, args, kwargs)
+            found = read(args, kwargs)
+            return miss(found, args, kwargs) if type(found) is Entry else found
 
         return call
 
@@ -242,15 +276,7 @@ class Decorator:
             return result
 
         async def call(*args: Any, **kwargs: Any) -> Any:
-            entry, value = read(args, kwargs)
-            if value is not None:
-                try:
-                    return entry.load(value)
-                except Exception as error:
-                    if is_from_signal_handler(error):
-                        raise
-                if (result := self._load_side_entry(entry)) is not MISSING:
-                    return result
-            return await miss(entry, args, kwargs)
+            found = read(args, kwargs)
+            return await miss(found, args, kwargs) if type(found) is Entry else found
 
         return call

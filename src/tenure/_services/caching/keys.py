@@ -14,6 +14,7 @@ A form omits a value's extra state, such as the order of a dictionary, or attrib
 
 import contextlib
 import dataclasses
+import functools
 import hashlib
 import inspect
 import itertools
@@ -24,8 +25,9 @@ from enum import Enum
 from pathlib import PurePath
 from typing import Any, Literal, NamedTuple, get_origin
 from uuid import UUID
-lazy from collections.abc import Callable, Iterable
+lazy from collections.abc import Callable, Collection, Iterable
 
+from tenure._api.codec import SimpleKeys
 from tenure._api.commands import key_bytes
 from tenure._api.deferred_bodies import is_function
 from tenure._process.signatures import unevaluated_signature
@@ -39,16 +41,17 @@ PREFIX = b"tenure:cached:"
 INDEX_PREFIX = PREFIX + b"\0equal:"
 MAX_NAME_LENGTH = 500
 MAX_SCALAR_LENGTH = 200
-MAX_MEMOIZED_KEYS = 4096  # for each function
+MAX_MEMOIZED_KEYS, MAX_MEMOIZED_BINDINGS = 4096, 64  # for each function
 # An argument can have two forms; invalidate every combination for up to this many arguments.
 MAX_VARYING_ARGUMENTS = 6
 MAX_EXPANDED_DIGITS = 400  # a `Decimal` with more digits equals no float, and converting it to an integer is slow
 # A flag is too common an argument to pay for an index, so invalidation tries both of these forms.
 EQUAL_FLAGS = {"True": "0x1", "0x1": "True", "False": "0x0", "0x0": "False"}
 HASH_CHARACTERS = 32
+PLAIN_VARIANT = b"0"  # of a call without extra state
 STATE_START = "\0("  # precedes extra state; no other part of a form contains it
 VARIADIC_FLAGS = inspect.CO_VARARGS | inspect.CO_VARKEYWORDS
-SCALAR_TYPES = frozenset({type(None), bool, int, float, date, UUID})
+SCALAR_TYPES = frozenset({type(None), bool, int, float, date, timedelta, UUID})
 # Matches every form that is not the common one, and some that are. This cheap check spares most calls a second pass.
 UNCOMMON_FORM_PATTERN = re.compile(r"\.(?<!builtins\.)|[(,:](?:True|False)|Decimal\(|time\(|e\+")
 SUPPORTED_TYPES_HINT = (
@@ -138,6 +141,27 @@ def common_value(value: object) -> object:
     return value
 
 
+def form_of_time(value: date | time) -> str:
+    return f"time({value.isoformat()} {getattr(getattr(value, 'tzinfo', None), 'key', '')})"
+
+
+def form_of_timedelta(value: timedelta) -> str:
+    return f"timedelta({value.days},{value.seconds},{value.microseconds})"
+
+
+# The forms of the types whose instances have neither parts nor extra state.
+SCALAR_FORMS: dict[type, Callable[[Any], str]] = {
+    type(None): str,
+    bool: str,
+    int: hex,
+    str: ascii,
+    bytes: repr,
+    date: form_of_time,
+    timedelta: form_of_timedelta,
+    UUID: "UUID({})".format,
+}
+
+
 def form_of(value: object, mode: Mode = "given") -> str:
     """Return the canonical form of a value. Raises `TypeError` with the type's name if there is no stable form.
 
@@ -146,11 +170,11 @@ def form_of(value: object, mode: Mode = "given") -> str:
     state has no form. "state" mode is the same for the parts of that state, which can also be classes and paths.
     "common" mode produces the same form for equal values.
     """
-    if (kind := type(value)) is str:
-        return ascii(value)
     if mode == "common":
         value = common_value(value)
-    elif kind not in PLAIN_TYPES and mode in ("unique", "state") and not isinstance(value, Enum):
+    if (scalar_form := SCALAR_FORMS.get(kind := type(value))) is not None:
+        return scalar_form(value)
+    if kind not in PLAIN_TYPES and mode in ("unique", "state") and not isinstance(value, Enum):
         return form_with_state(value, mode)
     return canonical_value(value, mode)
 
@@ -173,8 +197,6 @@ def form_with_state(value: object, mode: Mode) -> str:
 def canonical_value(value: object, mode: Mode) -> str:
     if isinstance(value, Enum) and not (mode == "plain" and isinstance(value, (str, int))):
         return f"{qualified_name(type(value))}.{value.name or form_of(value.value)}"
-    if value is None or isinstance(value, bool):
-        return str(value)
     if isinstance(value, str):
         return ascii(str.__str__(value))
     if isinstance(value, int):
@@ -189,11 +211,13 @@ def canonical_value(value: object, mode: Mode) -> str:
 def canonical_object(value: object, mode: Mode) -> str:
     # These checks use tuples, since building a union each time would slow down cache hits.
     if isinstance(value, (date, time)):
-        return f"time({value.isoformat()} {getattr(getattr(value, 'tzinfo', None), 'key', '')})"
+        return form_of_time(value)
     if isinstance(value, timedelta):
-        return f"timedelta({value.days},{value.seconds},{value.microseconds})"
-    if isinstance(value, (UUID, Decimal)):
-        return f"{'UUID' if isinstance(value, UUID) else 'Decimal'}({value})"
+        return form_of_timedelta(value)
+    if isinstance(value, UUID):
+        return SCALAR_FORMS[UUID](value)
+    if isinstance(value, Decimal):
+        return f"Decimal({value})"
     if (kind := type(value)) not in PLAIN_TYPES and (fields := layout_of(kind).fields) is not None:
         items = sorted(forms_of_items({name: getattr(value, name) for name in fields}, mode))
         return f"{qualified_name(kind)}dict({','.join(items)})"
@@ -204,7 +228,7 @@ def forms_of(items: list[Any], mode: Mode) -> Iterable[str]:
     """Return the form of each item. A list of ids, all strings or all integers, takes no Python call for each."""
     kinds = set(map(type, items))
     if kinds == {str} or kinds == {int}:
-        return map(ascii if str in kinds else hex, items)
+        return map(SCALAR_FORMS[kinds.pop()], items)
     return map(form_of, items, itertools.repeat(mode))
 
 
@@ -212,11 +236,16 @@ def forms_of_items(value: dict[Any, Any], mode: Mode) -> list[str]:
     return [f"{form_of(key, mode)}:{form_of(item, mode)}" for key, item in dict.items(value)]
 
 
+def joined_items(collection: object, forms: Iterable[str]) -> str:
+    """Return the form of a list, tuple or set whose items have these forms."""
+    if isinstance(collection, (list, tuple)):
+        return f"{qualified_name(type(collection))}({','.join(forms)})"
+    return f"set({','.join(sorted(forms))})"
+
+
 def canonical_collection(value: object, mode: Mode) -> str:
-    if isinstance(value, (list, tuple)):
-        return f"{qualified_name(type(value))}({','.join(forms_of(list(value), mode))})"
-    if isinstance(value, (set, frozenset)):
-        return f"set({','.join(sorted(forms_of(list(value), mode)))})"
+    if isinstance(value, (list, tuple, set, frozenset)):
+        return joined_items(value, forms_of(list(value), mode))
     if isinstance(value, frozendict):
         value = dict(value)
     if isinstance(value, dict):
@@ -225,6 +254,27 @@ def canonical_collection(value: object, mode: Mode) -> str:
             return f"dict{STATE_START}{','.join(items)})"
         return f"dict({','.join(sorted(items))})"
     raise TypeError(type(value).__name__)
+
+
+def simple_form_of_collection(value: Collection[object]) -> str | None:
+    try:
+        return joined_items(value, [SIMPLE_ITEM_FORMS[type(item)](item) for item in tuple(value)])
+    except KeyError:
+        return None
+
+
+def simple_form_of_datetime(value: datetime) -> str | None:
+    return form_of_time(value) if not value.fold and (value.tzinfo is None or value.tzinfo is UTC) else None
+
+
+# An argument is *simple* if it has no extra state and needs no index. These functions return None for other values.
+SIMPLE_FORMS: dict[type, Callable[[Any], str | None]] = {
+    **SCALAR_FORMS,
+    **dict.fromkeys((list, tuple, set, frozenset), simple_form_of_collection),
+    datetime: simple_form_of_datetime,
+}
+# A flag in a collection needs an index.
+SIMPLE_ITEM_FORMS = {kind: form for kind, form in SCALAR_FORMS.items() if kind is not bool}
 
 
 def combinations(pairs: list[tuple[str, str]]) -> Iterable[tuple[str, ...]]:
@@ -236,6 +286,22 @@ def combinations(pairs: list[tuple[str, str]]) -> Iterable[tuple[str, ...]]:
 
 def make_cache_key(prefix: bytes, forms: Iterable[str]) -> bytes:
     return prefix + hashlib.sha256(",".join(forms).encode()).hexdigest()[:HASH_CHARACTERS].encode()
+
+
+def find_positions(
+    signature: inspect.Signature, bind: Callable[..., inspect.BoundArguments], count: int, *keywords: str
+) -> dict[str, int]:
+    """Bind a call that has `count` positional arguments and these keywords. The signature must not be variadic.
+
+    Returns the position of each parameter's value in the sequence of all defaults, followed by the call's arguments.
+    """
+    first = len(signature.parameters)
+    given = bind(*range(first, first + count), **dict(zip(keywords, itertools.count(first + count)))).arguments
+    return {
+        name: given.get(name, position)
+        for position, (name, parameter) in enumerate(signature.parameters.items())
+        if name in given or not is_required(parameter)
+    }
 
 
 class KeyBuilder:
@@ -271,11 +337,29 @@ class KeyBuilder:
         self._signature = signature = unevaluated_signature(function)
         # An inner decorator may supply some of the arguments in the wrapped function's signature.
         self._bind = signature.bind_partial if hasattr(function, "__wrapped__") else signature.bind
-        is_plain = all(one.kind is one.POSITIONAL_OR_KEYWORD for one in signature.parameters.values())
-        self._positional_names = tuple(signature.parameters) if is_plain else ()
+        parameters = signature.parameters.values()
+        is_positional = all(one.kind in (one.POSITIONAL_ONLY, one.POSITIONAL_OR_KEYWORD) for one in parameters)
+        self._full_count = len(parameters) if is_positional else -1  # so many positional arguments need no binding
+        self._is_variadic = any(one.kind in (one.VAR_POSITIONAL, one.VAR_KEYWORD) for one in parameters)
+        self._names, self._defaults = tuple(signature.parameters), tuple(one.default for one in parameters)
+        # Binding would dominate the cost of a hit, and a program calls a function in only a few ways.
+        self._positions = functools.lru_cache(MAX_MEMOIZED_BINDINGS)(
+            functools.partial(find_positions, signature, self._bind)
+        )
         # By the unique forms, or their hash if they are long. Identifying a call takes more passes over the arguments.
         self._calls: dict[str | bytes, Call] = {}
         self._uncertain_counts = uncertain_counts(signature) if hasattr(function, "__wrapped__") else range(0)
+
+    def simple_keys(self) -> SimpleKeys:
+        """Return a shortcut for `of`. It finds the keys of *simple* calls, which have `PLAIN_VARIANT` and no index."""
+        count = -1 if self._full_count in self._uncertain_counts else self._full_count
+        return SimpleKeys(self.prefixes[0], HASH_CHARACTERS, SIMPLE_FORMS, count, self._simple_values)
+
+    def _simple_values(self, args: tuple[object, ...], kwargs: dict[str, object]) -> Iterable[object] | None:
+        if self._is_variadic or len(args) in self._uncertain_counts:
+            return None
+        arguments = self._arguments(args, kwargs)
+        return arguments.values() if len(arguments) == len(self._names) else None
 
     def of(self, args: tuple[object, ...], kwargs: dict[str, object]) -> Call | None:
         """Identify a call. If a different call could have the same key, warn and return None.
@@ -284,7 +368,7 @@ class KeyBuilder:
         """
         arguments = self._arguments(args, kwargs)
         try:
-            if len(arguments) < len(self._signature.parameters):
+            if len(arguments) < len(self._names):
                 self._check_omissions(arguments)
             forms = [self._canonical_argument(name, value, "unique") for name, value in arguments.items()]
         except Ambiguous as error:
@@ -306,7 +390,7 @@ class KeyBuilder:
             self._canonical_argument(name, value, "given") if STATE_START in form else form
             for form, (name, value) in zip(unique_forms, arguments.items(), strict=True)
         ]
-        variant = b"0" if forms == unique_forms else make_cache_key(b"0:", unique_forms)
+        variant = PLAIN_VARIANT if forms == unique_forms else make_cache_key(b"0:", unique_forms)
         return Call(make_cache_key(self.prefixes[0], forms), self._index_key(forms, arguments), variant)
 
     def _index_key(self, forms: list[str], arguments: dict[str, object]) -> bytes:
@@ -337,8 +421,11 @@ class KeyBuilder:
         return [make_cache_key(prefix, forms) for forms in calls for prefix in self.prefixes]
 
     def _arguments(self, args: tuple[object, ...], kwargs: dict[str, object]) -> dict[str, object]:
-        if not kwargs and len(args) == len(self._positional_names) > 0:  # binding would be a third of a hit's cost
-            return dict(zip(self._positional_names, args))  # noqa: B905 - the lengths are equal, and `strict` is slow
+        if not kwargs and len(args) == self._full_count:
+            return dict(zip(self._names, args))  # noqa: B905 - the lengths are equal, and `strict` is slow
+        if not self._is_variadic:
+            values = (*self._defaults, *args, *kwargs.values())
+            return {name: values[position] for name, position in self._positions(len(args), *kwargs).items()}
         bound = self._bind(*args, **kwargs)
         bound.apply_defaults()
         return bound.arguments
