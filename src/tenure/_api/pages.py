@@ -32,20 +32,79 @@ def list_pairs(
     page, more = state.page(first, end, reverse, size, 0, values)
     if more is None or len(page) == limit:
         return iter(page)
-    rest = (first, more) if reverse else (more, end)
-    return pairs_of(Pages(state, rest, reverse, None if limit is None else limit - len(page), values), page)
+    return pairs_of(later_pages(state, bounds, reverse, limit, values, page, more), page)
 
 
-def merge_pages(groups: Groups, listings: list[Iterator[Page]], reverse: bool, limit: int | None) -> Pairs:
-    """Merge one listing for each group. Each must already honour `reverse` and `limit`."""
-    return pairs_of(listings[0] if len(listings) == 1 else MergedPages(groups, listings, reverse, limit), [])
+def list_states(
+    groups: Groups,
+    states: list[PinnedState],
+    bounds: Bounds,
+    reverse: bool,
+    limit: int | None,
+    values: bool,
+    *,
+    eager: bool = False,
+) -> Pairs:
+    """Like `list_pairs`, with one state for each group."""
+    if len(states) == 1:
+        return list_pairs(states[0], bounds, reverse, limit, values, eager)
+    first, end = bounds
+    size = FIRST_PAGE if limit is None or limit > FIRST_PAGE else limit
+    pages: list[Page] = []
+    rests: dict[int, Pages] = {}
+    for state in states:
+        page: Page = []
+        if type(state) is not pin:
+            rests[len(pages)] = Pages(state, bounds, reverse, limit, values, eager)
+        else:
+            page, more = state.page(first, end, reverse, size, 0, values)
+            if more is not None and len(page) != limit:
+                rests[len(pages)] = later_pages(state, bounds, reverse, limit, values, page, more)
+        pages.append(page)
+    if not rests:
+        return iter(merge_whole_pages(groups, pages, reverse)[:limit])
+    listings: list[Iterator[Page]] = [chain([page], rests.get(number, ())) for number, page in enumerate(pages)]
+    return pairs_of(MergedPages(groups, listings, reverse, limit), [])
+
+
+def later_pages(
+    state: pin, bounds: Bounds, reverse: bool, limit: int | None, values: bool, first_page: Page, more: bytes
+) -> Pages:
+    rest = (bounds[0], more) if reverse else (more, bounds[1])
+    return Pages(state, rest, reverse, None if limit is None else limit - len(first_page), values)
+
+
+def merge_whole_pages(groups: Groups, pages: list[Page], reverse: bool) -> Page:
+    """Merge one page for each group, as if no group had further keys."""
+    merged: Page = []
+    for page in pages:
+        merged += page
+    if len(merged) > 1:
+        merged.sort(key=key_of, reverse=bool(reverse))
+        if has_duplicates(merged):
+            return without_duplicates(groups, merged, dict(zip(groups.backends, pages, strict=True)))
+    return merged
+
+
+def has_duplicates(page: Page) -> bool:
+    return len(set(map(key_of, page))) < len(page)
+
+
+def without_duplicates(groups: Groups, page: Page, by_group: dict[Backend, Page]) -> Page:
+    """Keep one pair for each key of a page that was merged from `by_group`.
+
+    A duplicate arises when a Redis client stores a key in the first group although another group owns the key. As in
+    `get`, the value in the owning group wins.
+    """
+    values, owner_of = {backend: dict(pairs) for backend, pairs in by_group.items()}, groups.owner_of
+    return [(key, values.get(owner_of(key), {}).get(key, next(copies)[1])) for key, copies in groupby(page, key_of)]
 
 
 def join_pages(groups: Groups, pages: list[tuple[Page, bytes | None]], reverse: bool) -> tuple[Page, bytes | None]:
     """Merge the results of `PinnedState.page` in all groups, up to the nearest of their bounds."""
     if len(pages) == 1:
         return pages[0]
-    merged = list(merge_pages(groups, [iter([pairs]) for pairs, _ in pages], reverse, None))
+    merged = merge_whole_pages(groups, [pairs for pairs, _ in pages], reverse)
     if not (bounds := [more for _, more in pages if more is not None]):
         return merged, None
     bound = max(bounds) if reverse else min(bounds)
@@ -140,8 +199,8 @@ class MergedPages:
             page += taken[backend]
             del pairs[:count]
         page.sort(key=key_of, reverse=self._reverse)
-        if len(set(map(key_of, page))) < len(page):
-            page = self._without_duplicates(page, taken)
+        if has_duplicates(page):
+            page = without_duplicates(self._groups, page, taken)
         if self._limit is not None:
             del page[self._limit :]
             self._limit -= len(page)
@@ -155,12 +214,3 @@ class MergedPages:
             if not pairs:
                 del self._unmerged[backend]
         return {backend: pairs for backend, (_, pairs) in self._unmerged.items()}
-
-    def _without_duplicates(self, page: Page, taken: dict[Backend, Page]) -> Page:
-        """Keep one pair for each key.
-
-        A duplicate arises when a Redis client stores a key in the first group although another group owns the key. As
-        in `get`, the value in the owning group wins.
-        """
-        values, owner_of = {backend: dict(pairs) for backend, pairs in taken.items()}, self._groups.owner_of
-        return [(key, values.get(owner_of(key), {}).get(key, next(copies)[1])) for key, copies in groupby(page, key_of)]

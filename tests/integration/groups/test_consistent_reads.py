@@ -24,6 +24,12 @@ def pick(pairs, keys):
     return list(map(dict(pairs).get, map(str.encode, keys)))
 
 
+@pytest.fixture(autouse=True)
+def without_leased_listings(monkeypatch):
+    """That fast path has other steps, and `test_leased_listings.py` tests it."""
+    monkeypatch.setattr(consistent_reads, "leased_states", lambda groups, bounds: None)
+
+
 def on_slow_path(read):
     """The compiled fast path of `get_many` has no steps to intercept."""
 

@@ -15,10 +15,11 @@ from tenure._api.commands import refusal, seconds_until
 from tenure._api.cross_group.read_sets import NO_READ_SET, ReadSet
 from tenure._api.cross_group.read_validation import CHANGED_ERROR, find_instant, wait_for_claims
 from tenure._api.cross_group.turn_ranges import range_of_key
-from tenure._api.pages import merge_pages
+from tenure._api.pages import merge_whole_pages
 from tenure._api.turns import Reads, Turns
 from tenure._api.versions import store_version
 from tenure._api.waits import ASYNCIO, BLOCKING, run_blocking
+from tenure._api.watch_starts import pending_starts
 from tenure.errors import Conflict, Timeout
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.cross_group.turn_ranges import KeyRange
@@ -132,6 +133,25 @@ async def unclaimed_state(
     return state
 
 
+def leased_states(groups: Groups, bounds: Bounds) -> list[PinnedState] | None:
+    """Like `local_states`, but return None instead of waiting, or if any group changes during the call.
+
+    The instant is that of the last group's state. Every write and every claim advances a group's version, so the other
+    groups need no read sets.
+    """
+    if pending_starts:
+        return None
+    states = []
+    for backend in groups.backends:
+        if (state := reads.try_pin_state(backend, fenced=True, bounds=bounds)) is None:
+            return None
+        states.append(state)
+    for backend, state in zip(groups.backends[:-1], states, strict=False):
+        if (view := backend.view(leased=True)) is None or view.version != state.version:
+            return None
+    return states
+
+
 async def local_states(
     waits: Waits, groups: Groups, bounds: Bounds, reverse: bool, limit: int | None, deadline: float | None
 ) -> list[PinnedState]:
@@ -208,4 +228,4 @@ async def list_remotely_async(
         return await state.items_async(*bounds, reverse, limit, values), state.read_set()
 
     pages = await read_together(ASYNCIO, groups, in_all_groups(groups, bounds), read, deadline)
-    return merge_pages(groups, [iter([page]) for page in pages], reverse, limit)
+    return iter(merge_whole_pages(groups, pages, reverse)[:limit])
