@@ -2,7 +2,8 @@
 
 A request is flagged as a retry when the outcome of the original is unknown. Because the original may still arrive, the
 leader stores its answer to every retry, even one that changed nothing, and replays that answer for any duplicate.
-See `_store/deduplication.pxd` and `_store/locks.pxd` for the formats.
+See `_store/deduplication.pxd` and `_store/locks.pxd` for the formats. The flags of a numbered request are in its
+header, so these functions need only its head (`sessions.py`).
 """
 
 import re
