@@ -244,9 +244,8 @@ def test_decision_is_kept_while_a_group_with_a_part_is_silent(tmp_path, monkeypa
 
 
 def test_paused_client_cannot_commit_what_was_resolved_and_tries_again(stores, monkeypatch):
-    monkeypatch.setattr(
-        "tenure._api.cross_group.two_phase_commit.PROBE_AFTER_S", 0
-    )  # on a slow link, the new decider version is old by the retry
+    # On a slow link, the new decider version is old by the retry.
+    monkeypatch.setattr("tenure._api.cross_group.two_phase_commit.PROBE_AFTER_S", 0)
     (store, other), (_, first, _, last) = stores, fresh_keys()
     with at_step(store, DECIDE, lambda: seen.append(other.get(first))) as steps:
         seen = []

@@ -227,16 +227,16 @@ def commit(client, id, read_sets, writes, decider, busy_groups):
     is_short = unclaimed.keys() <= {decider} or not holds("short_form")
     preparing = [group for group in written if group != decider or not is_short]
     decider_version = read_sets[decider].since if decider in read_sets else (yield decider, "get", "version")
-    validations = {} if is_short else unclaimed
+    to_validate = {} if is_short else unclaimed
 
-    outcome = DONE if holds("validation_follows_prepares") else (yield from find_instant(validations, own=id))
+    outcome = DONE if holds("validation_follows_prepares") else (yield from find_instant(to_validate, own=id))
     for group in (yield CHOOSE, *permutations(preparing)) if len(preparing) > 1 else preparing:  # all are sent at once
         answer = yield group, "prepare", client, id, shares[group][0], Part(decider, decider_version, shares[group][1])
         busy_groups += [group] * (answer == BUSY)
         if outcome == DONE and (answer != NO_ANSWER or holds("all_prepared")):
             outcome = answer
     if outcome == DONE and holds("validation_follows_prepares"):
-        outcome = yield from find_instant(validations, own=id)
+        outcome = yield from find_instant(to_validate, own=id)
     commits = False
     if outcome == DONE:
         carried = shares[decider] if is_short else (ReadSet(), frozendict())

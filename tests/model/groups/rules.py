@@ -61,7 +61,7 @@ RULES = {
     "prepare_obeys_turns": Rule("PREPARE is refused at an older turn.", "holder_wins", "lost"),
     "decide_obeys_turns": Rule("A DECIDE that carries writes is refused at an older turn.", "holder_wins", "lost"),
     "cover_has_writes": Rule("A turn also covers the keys that are only written.", "blind_holder_wins", "lost"),
-    "prepare_keeps_turn": Rule("PREPARE does not release its turn.", "looking_holder_wins", "lost"),
+    "prepare_keeps_turn": Rule("PREPARE does not release its turn.", "validating_holder_wins", "lost"),
     "readers_obey_turns": Rule("A part with reads obeys an ordinary turn too.", "ordinary_holder_wins", "lost"),
     "own_names": Rule("Each turn is named after one of its keys.", "independent_turns", "stuck"),
     "gives_way": Rule("After BUSY in a group, the turns in higher groups are taken again.", "crossed_turns", "stuck"),

@@ -246,7 +246,7 @@ def holder_of_a_written_group():
 
 
 @scenario
-def looking_holder_wins():
+def validating_holder_wins():
     holder = transaction("holder", BOTH, lambda seen: {"0c": 1, "1b": 1}, **in_turn(BOTH, ["0c", "1b"]))
     return Scenario([[holder], [put("0a", 9)]], must_finish=True)
 

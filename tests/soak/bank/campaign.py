@@ -163,14 +163,24 @@ class Campaign(contextlib.AbstractContextManager):
         events, runs = self.events, Counter(states[0]["runs"])
         if any(state != states[0] for state in states):
             yield "the members' states differ"
-        yield from (f"{ticket} ran {count} times" for ticket, count in runs.items() if count > 1)
-        yield from (f"{ticket} was acknowledged and is lost" for _, ticket, *_ in events["done"] if not runs[ticket])
+        yield from (f"{transfer_id} ran {count} times" for transfer_id, count in runs.items() if count > 1)
         yield from (
-            f"{ticket} was refused and ran" for _, ticket in events["declined"] + events["refused"] if runs[ticket]
+            f"{transfer_id} was acknowledged and is lost"
+            for _, transfer_id, *_ in events["done"]
+            if not runs[transfer_id]
         )
-        yield from (f"{ticket} has raised and counts" for ticket in runs if error_of(ticket))
+        yield from (
+            f"{transfer_id} was refused and ran"
+            for _, transfer_id in events["declined"] + events["refused"]
+            if runs[transfer_id]
+        )
+        yield from (f"{transfer_id} has raised and counts" for transfer_id in runs if error_of(transfer_id))
         for kind, errors in (("declared", (KeyError,)), ("rolled back", (KeyError, ZeroDivisionError))):
-            yield from (f"{ticket} ended as {kind}" for _, ticket in events[kind] if error_of(ticket) not in errors)
+            yield from (
+                f"{transfer_id} ended as {kind}"
+                for _, transfer_id in events[kind]
+                if error_of(transfer_id) not in errors
+            )
         balances = dict.fromkeys(ACCOUNTS, OPENING_CENTS)
         for payer, payee, cents in map(order_of, runs):
             balances[payer] -= cents

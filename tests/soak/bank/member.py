@@ -32,15 +32,15 @@ RAISING_SHARE = 0.05
 bias = 0  # nonzero to make this member diverge on purpose
 
 
-def order_of(ticket: str) -> tuple[str, str, int]:
-    """Derive a transfer's payer, payee and amount from its ticket."""
-    chance = random.Random(ticket)
+def order_of(transfer_id: str) -> tuple[str, str, int]:
+    """Derive a transfer's payer, payee and amount from its id."""
+    chance = random.Random(transfer_id)
     return *chance.sample(ACCOUNTS, 2), chance.randrange(1, 300)
 
 
-def error_of(ticket: str) -> type[Exception] | None:
+def error_of(transfer_id: str) -> type[Exception] | None:
     """Choose the transfer's error, if any: `KeyError` before it changes state, or `ZeroDivisionError` after."""
-    chance = random.Random(f"error {ticket}")
+    chance = random.Random(f"error {transfer_id}")
     return chance.choice([KeyError, ZeroDivisionError]) if chance.random() < RAISING_SHARE else None
 
 
@@ -53,14 +53,14 @@ class Audited(Bank):
         self.transfers = 0
 
     @command
-    def order(self, ticket: str, payer: str, payee: str, cents: int, error: type[Exception] | None) -> int:
+    def order(self, transfer_id: str, payer: str, payee: str, cents: int, error: type[Exception] | None) -> int:
         if error is KeyError:
-            raise KeyError(ticket)
+            raise KeyError(transfer_id)
         self.transfer(payer, payee, cents)
         if error is not None:
             self.balances[payer] = 0
-            raise error(ticket)
-        self.runs[ticket] += 1
+            raise error(transfer_id)
+        self.runs[transfer_id] += 1
         self.transfers += 1
         return self.transfers + bias
 
@@ -99,17 +99,17 @@ def main(given: dict) -> None:
     def note(*event: object) -> None:
         os.write(events, json.dumps(event).encode() + b"\n")
 
-    def transfer(ticket: str) -> None:
-        note("sent", ticket)
+    def transfer(transfer_id: str) -> None:
+        note("sent", transfer_id)
         try:
-            number = bank.call(Audited.order, ticket, *order_of(ticket), error_of(ticket))
-            note("done", ticket, number, time.monotonic_ns())
+            number = bank.call(Audited.order, transfer_id, *order_of(transfer_id), error_of(transfer_id))
+            note("done", transfer_id, number, time.monotonic_ns())
         except (KeyError, CommandFailed) as error:
-            note("declared" if error.args == (ticket,) else "rolled back", ticket)
+            note("declared" if error.args == (transfer_id,) else "rolled back", transfer_id)
         except Refused as error:
-            note("declined" if isinstance(error, Declined) else "refused", ticket)
+            note("declined" if isinstance(error, Declined) else "refused", transfer_id)
         except OutcomeUnknown:
-            note("unknown", ticket)
+            note("unknown", transfer_id)
 
     def read() -> None:
         began_ns = time.monotonic_ns()

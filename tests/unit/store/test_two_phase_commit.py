@@ -154,7 +154,7 @@ def test_later_commands_of_a_connection_wait_behind_the_one_at_a_claim(group):
 
 
 def count_retries(group) -> list[int]:
-    """Return a list that receives the decider version of each request that the group retries."""
+    """Return a list that receives the waiter id of each request that the group retries."""
     retried, host = [], group.machine._host
 
     class Counting:

@@ -20,7 +20,7 @@ from tenure._core.evaluation cimport EVALUATION_BLOCKED, EVALUATION_PAUSED
 from tenure._core.literals cimport append_literal
 from tenure._core.vec cimport Vec
 from tenure._store.compiled cimport (
-    DEDUP_LANGUAGE_BYTE, LANGUAGE_LOCK, LANGUAGE_TWO_PHASE, LANGUAGE_TRANSACTION, lane_request_number, pad_varint,
+    DEDUP_LANGUAGE_BYTE, LANGUAGE_LOCK, LANGUAGE_TRANSACTION, LANGUAGE_TWO_PHASE, lane_request_number, pad_varint,
 )
 from tenure._store.state.compiled cimport EFFECT_KIND_COUNT, has_claims, store_become_leader, store_new, store_release
 from tenure._store.tree.compiled cimport put_varint

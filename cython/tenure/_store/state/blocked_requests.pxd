@@ -1,7 +1,7 @@
 # The leader's table of requests that block until a key changes, such as BLPOP.
 #
-# A *waiter* is a request's *waiter id* (the increasing number that the host gave it) plus the keys that it waits for in one
-# database. A write that changes such a key *touches* the key. The key's waiters are then retried one at a time in
+# A *waiter* is a blocked request: its *waiter id* (the increasing number that the host gave it), and the keys that it waits
+# for in one database. A write that changes such a key *touches* the key. The key's waiters are then retried one at a time in
 # order of arrival, because the first may leave nothing for the next. None of this is replicated: a blocked request has
 # changed nothing, and is sent to the next leader when leadership changes.
 #
@@ -19,13 +19,13 @@ from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     LANE_KEY_INDEX = 0xFFFFFFFE
-    ID_KEY_INDEX = 0xFFFFFFFF
+    ALIAS_KEY_INDEX = 0xFFFFFFFF
     WITHDRAWN_DEADLINE = 0
 
 cdef struct WaitedKey:
     TreapNode node              # must be the first field, because its address is cast to WaitedKey*
     Waiter* waiter
-    uint32_t key_index          # an index into the waiter's keys, or the constant for its id or its lane
+    uint32_t key_index          # an index into the waiter's keys, or the constant for its alias or its lane
 
 cdef struct Waiter:
     uint64_t waiter_id
@@ -36,10 +36,10 @@ cdef struct Waiter:
     uint32_t key_count
     Key* keys                   # stored after the struct, in one allocation with `by_key`, the keys' bytes and the note
     Key note                    # bytes that the blocked command saved, and gets back when it is retried
-    uint64_t id                 # a number by which the waiter can be signalled without a key (`blocked_set_id`); 0 if none
+    uint64_t alias              # a number by which the waiter can be signalled without a key (`blocked_set_alias`); 0 if none
     uint64_t lane               # 0 if none
     WaitedKey* by_key
-    WaitedKey by_waiter_id, by_deadline, by_id, by_lane
+    WaitedKey by_waiter_id, by_deadline, by_alias, by_lane
 
 cdef struct Signal:
     uint64_t digest
@@ -47,7 +47,7 @@ cdef struct Signal:
 
 cdef struct BlockedRequests:
     Treap waiters                 # by waiter id
-    Treap keys                    # a node for each key, id and lane of each waiter; by digest, then by waiter id
+    Treap keys                    # a node for each key, alias and lane of each waiter; by digest, then by waiter id
     Treap deadlines               # by deadline, then by waiter id. A deadline that has been found to be over counts as 0.
     Vec[Signal] signals
     size_t held_count
@@ -63,7 +63,7 @@ cdef Waiter* blocked_add(
 # Marks a waiter that was just added as held, and puts it into `lane`, unless that is 0.
 cdef void blocked_hold(BlockedRequests* w, Waiter* waiter, uint64_t lane) noexcept nogil
 # Gives a waiter an id other than 0, which `blocked_signal` accepts instead of a key.
-cdef void blocked_set_id(BlockedRequests* w, uint64_t waiter_id, uint64_t id) noexcept nogil
+cdef void blocked_set_alias(BlockedRequests* w, uint64_t waiter_id, uint64_t alias) noexcept nogil
 cdef void blocked_remove(BlockedRequests* w, uint64_t waiter_id) noexcept nogil
 # Cancels the wait of the waiters with this key and note. Their deadline becomes WITHDRAWN_DEADLINE, so they time out at once.
 cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key note) noexcept nogil

@@ -43,7 +43,7 @@ cdef Waiter* waiter_new(const Key* keys, uint32_t count, Key note) noexcept nogi
     waiter = <Waiter*>malloc(sizeof(Waiter) + count * (sizeof(WaitedKey) + sizeof(Key)) + size)
     if waiter == NULL:
         return NULL
-    waiter.id = waiter.lane = 0
+    waiter.alias = waiter.lane = 0
     waiter.is_held = False
     waiter.by_key = <WaitedKey*>(waiter + 1)
     waiter.keys = <Key*>(waiter.by_key + count)
@@ -85,11 +85,11 @@ cdef void blocked_hold(BlockedRequests* w, Waiter* waiter, uint64_t lane) noexce
         link_waiter(&w.keys, &waiter.by_lane, waiter, lane, LANE_KEY_INDEX)
 
 
-cdef void blocked_set_id(BlockedRequests* w, uint64_t waiter_id, uint64_t id) noexcept nogil:
+cdef void blocked_set_alias(BlockedRequests* w, uint64_t waiter_id, uint64_t alias) noexcept nogil:
     cdef Waiter* waiter = waiter_at(treap_find(&w.waiters, waiter_id, 0))
-    if waiter != NULL and waiter.id == 0:
-        waiter.id = id
-        link_waiter(&w.keys, &waiter.by_id, waiter, id, ID_KEY_INDEX)
+    if waiter != NULL and waiter.alias == 0:
+        waiter.alias = alias
+        link_waiter(&w.keys, &waiter.by_alias, waiter, alias, ALIAS_KEY_INDEX)
 
 
 cdef Waiter* remove_waiter(BlockedRequests* w, Waiter* waiter) noexcept nogil:
@@ -97,8 +97,8 @@ cdef Waiter* remove_waiter(BlockedRequests* w, Waiter* waiter) noexcept nogil:
     cdef uint32_t i
     for i in range(waiter.key_count):
         treap_remove(&w.keys, &waiter.by_key[i].node)
-    if waiter.id:
-        treap_remove(&w.keys, &waiter.by_id.node)
+    if waiter.alias:
+        treap_remove(&w.keys, &waiter.by_alias.node)
     if waiter.lane:
         treap_remove(&w.keys, &waiter.by_lane.node)
         blocked_signal(w, waiter.lane)

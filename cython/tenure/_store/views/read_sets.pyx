@@ -20,7 +20,7 @@ cdef extern from "<algorithm>" namespace "std" nogil:
 
 cdef enum:
     NO_UPPER_BOUND = 0
-    # Validation gives up on the journal after this many comparisons with ranges. The next one begins at a later version.
+    # Validation gives up on the journal after this many comparisons with ranges. The client's next validation begins later.
     MAX_RANGE_COMPARISONS = 1 << 21
 
 cdef struct ReadSetIndex:
@@ -214,5 +214,5 @@ def validate_reads(Snapshot state not None, bytes read_set not None) -> tuple:
     decode_varint(&r)           # the database
     cdef Validation result = validate_read_set(state.base, root, state.view.journal, &r)
     if r.failed:
-        raise ValueError("malformed read_set")
+        raise ValueError("malformed read set")
     return root.version, result.changed, result.claimed, <int>result.activity

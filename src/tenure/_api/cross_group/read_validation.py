@@ -31,7 +31,7 @@ class Validation(NamedTuple):
     """The result of a validation.
 
     Attributes:
-        version: that of the state which was validated.
+        version: that of the state against which the reads were validated.
         changed: the position of the first read that has changed, or -1.
         claimed: that of the first read that another transaction over groups is about to change, or -1.
         activity: what has happened to the read set's keys since its version.

@@ -1,4 +1,4 @@
-"""A turn's name, and the ranges of keys that it *covers*: their writes are held back. See `_store/turns.pyx`."""
+"""A turn's name, and its *cover* (`TurnRanges`): the keys whose writes it holds back. See `_store/turns.pyx`."""
 
 import hashlib
 import struct

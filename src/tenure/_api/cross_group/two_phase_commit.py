@@ -350,9 +350,8 @@ class Attempt:
 
     async def _send(self, backend: Backend, request: bytes) -> Answer:
         answer = two_phase_commit.decode(await self._waits.send(backend, request, seconds_until(self._deadline)))
-        if (
-            answer.status in {Status.DONE, Status.TOO_OLD} and request[1] != two_phase_commit.CHECK
-        ):  # CHECK passes at any level
+        # CHECK passes at any level, so its answer does not show that the group knows this protocol.
+        if answer.status in {Status.DONE, Status.TOO_OLD} and request[1] != two_phase_commit.CHECK:
             self._groups.decider_versions[backend], self._versions[backend] = (answer.number, now_s()), answer.number
         return answer
 

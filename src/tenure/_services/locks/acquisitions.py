@@ -298,10 +298,8 @@ class Acquisition:
                     continue
                 if now_s() + self.options.renew_interval_s >= granted + self.options.safe_ttl_s:
                     raise answer
-                sent_at, self._wall_requested_at = (
-                    granted,
-                    wall_sent_at,
-                )  # out of time, but the original grant is still valid
+                # Time has run out, but the original grant is still valid.
+                sent_at, self._wall_requested_at = granted, wall_sent_at
                 break
             if self._record_token(answer):
                 break

@@ -19,8 +19,8 @@ from tenure.engine._runtime.resolver import Resolver
 
 LONGEST_WAIT_S = 5
 STEPS = {getattr(two_phase_commit, name): name for name in ("PREPARE", "DECIDE", "FINISH", "RESOLVE", "LIST", "FORGET")}
-CLIENT_STEPS = ("PREPARE", "validation", "DECIDE", "FINISH")
-STEP_NAMES = (*STEPS.values(), "validation")
+CLIENT_STEPS = ("PREPARE", "validate", "DECIDE", "FINISH")
+STEP_NAMES = (*STEPS.values(), "validate")
 STRIKES = (
     kill_at_once,
     kill_at_once,
@@ -64,7 +64,7 @@ def step_of_request(request: bytes) -> str | None:
 for owner, method in itertools.product((MemberBackend, RemoteBackend), ("send", "send_async")):
     set_trap(owner, method, lambda backend, request, timeout_s: step_of_request(request))
 set_trap(Resolver, "_send", lambda resolver, group, request: step_of_request(request))
-set_trap(client, "find_instant", lambda *_: "validation")
+set_trap(client, "find_instant", lambda *_: "validate")
 
 
 def interrupt_commit(run, victim, choices):
