@@ -31,9 +31,10 @@ def test_changing_a_header_or_directive_triggers_a_rebuild(project):
 
 def test_cython_error_is_reported_and_the_build_succeeds_once_fixed(project):
     (project.folder / "first.pyx").write_text("first = unknown\n")
-    printed = project.build()
-    assert "first.pyx:1:8: undeclared name not builtin: unknown" in printed
-    assert printed.splitlines()[-1].startswith("error: Cython has failed")
+    for _ in range(2):
+        printed = project.build()
+        assert "first.pyx:1:8: undeclared name not builtin: unknown" in printed
+        assert printed.splitlines()[-1].startswith("error: Cython has failed")
     (project.folder / "first.pyx").write_text("first = 3\n")
     project.build()
     assert project.numbers() == ["3", "1"]
