@@ -5,6 +5,8 @@ import contextlib
 import random
 import select
 import ssl
+import subprocess
+import sys
 from dataclasses import replace
 
 import pytest
@@ -145,3 +147,23 @@ def test_write_that_is_cancelled_halfway_does_not_damage_the_next(store, monkeyp
 
     asyncio.run(cancel_and_write())
     assert store.get_many(["cancelled", "next"]) == [LARGE, LARGE[1:]]
+
+
+UNDER_GEVENT = f"""
+from gevent import monkey
+monkey.patch_all()
+import ssl, sys, tenure
+
+with tenure.connect(sys.argv[1], tls=ssl.create_default_context(cafile=sys.argv[2]), timeout={HANG_S}) as store:
+    store["k"] = value = bytes(range(256)) * 6000
+    assert store["k"] == value
+"""
+
+
+def test_value_arrives_over_tls_under_gevent(tmp_path):
+    shown = (authority := Authority(tmp_path / "authority")).issue()
+    config = replace(STABLE, certificate_file=shown.certificate, key_file=shown.key)
+    with tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=config) as member:
+        command = [sys.executable, "-c", UNDER_GEVENT, member.engine.redis_address, authority.certificate]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=HANG_S, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
