@@ -71,9 +71,9 @@ def test_frames_stay_whole_and_in_order_when_a_write_is_cancelled_halfway():
     expected = b"".join(
         [
             REQUEST_HEADER.pack(4 + len(LARGE), CALL, 1) + b"head" + LARGE,
+            REQUEST_HEADER.pack(0, GIVE_UP, 1),
             REQUEST_HEADER.pack(0, FENCE, 2),
             REQUEST_HEADER.pack(3 + len(LARGE), CALL, 3) + b"two" + LARGE,
-            REQUEST_HEADER.pack(0, GIVE_UP, 1),
         ]
     )
 
@@ -94,3 +94,32 @@ def test_frames_stay_whole_and_in_order_when_a_write_is_cancelled_halfway():
     near, far = socket.socketpair()
     with ShortWrites(fileno=near.detach()) as slow, far:
         assert asyncio.run(receive_all(slow, far)) == expected
+
+
+@pytest.mark.parametrize("body", [b"", LARGE], ids=["small", "large"])
+def test_requests_behind_a_full_socket_are_dropped_when_their_calls_give_up(body):
+    first, last = REQUEST_HEADER.pack(len(LARGE), CALL, 1) + LARGE, REQUEST_HEADER.pack(4, CALL, 4) + b"last"
+
+    async def receive_all(near, far):
+        channel, received = AsyncChannel(near), bytearray()
+        calls = [
+            asyncio.create_task(channel.ask(CALL, head, now_s() + HANG_S, is_closed, own_body))
+            for head, is_closed, own_body in [
+                (b"", bool, LARGE),
+                (b"cancelled", bool, body),
+                (b"closed", lambda: True, body),
+                (b"last", bool, b""),
+            ]
+        ]
+        await asyncio.sleep(0)
+        calls[1].cancel()
+        assert await calls[2] == NOT_SENT
+        far.setblocking(False)
+        async with asyncio.timeout(HANG_S):
+            while len(received) < len(first + last):
+                received += await asyncio.get_running_loop().sock_recv(far, 1 << 16)
+        return received
+
+    near, far = socket.socketpair()
+    with near, far:
+        assert asyncio.run(receive_all(near, far)) == first + last
