@@ -15,6 +15,7 @@ from tests.harness.waiting import HANG_S
 import tenure
 from tenure._api import commands
 from tenure._services.limits import direct, limiter
+from tenure._services.limits.silence import Silence
 from tenure.errors import InvalidArgument, Timeout
 
 HOUR = 3600
@@ -91,6 +92,20 @@ def test_outage_after_answered_requests_ends_the_wait_on_every_event_loop(connec
     answer = store._backend.send(commands.count([(b"other", 1, 1000)]), HANG_S)
     for _ in range(2):
         asyncio.run(ask())
+
+
+def test_closed_event_loop_is_freed_without_a_garbage_collection():
+    async def wait_once():
+        silence = Silence(loop := asyncio.get_running_loop(), HOUR)
+        silence.watch(print)
+        silence.forget(print)
+        return weakref.ref(loop)
+
+    gc.disable()
+    try:
+        assert asyncio.run(wait_once())() is None
+    finally:
+        gc.enable()
 
 
 def test_finished_request_leaves_its_context_to_be_freed(connect, long_timeouts):

@@ -24,17 +24,16 @@ class Silence:
     def __init__(self, loop: asyncio.AbstractEventLoop, limit_s: float) -> None:
         self._loop, self.limit_s, self._tick_s = loop, limit_s, limit_s / TICKS
         self._ticked_at = now_s()
-        self._timer: asyncio.TimerHandle | None = None
+        # Timers are numbered instead of kept, since a reference to one would keep a closed loop alive in a cycle.
+        self._timer_number, self._is_ticking = 0, False
         # These times are readings of `_listened_s`:
         self._last_tick = self._last_reply = 0.0
         self._waits: dict[Callable[[], object], float] = {}  # when each began, oldest first
 
     def watch(self, give_up: Callable[[], object]) -> None:
         """Call `give_up` once the group has been silent for `limit_s`, counted from now."""
-        if self._timer is None:
-            self._advance()
-        elif not self._waits and now_s() - self._ticked_at > self._tick_s:  # a signal may have interrupted `_tick`
-            self._timer.cancel()
+        # A timer that is overdue may be gone, if a signal has interrupted `_tick`.
+        if not self._is_ticking or (not self._waits and now_s() - self._ticked_at > self._tick_s):
             self._advance()
         self._waits[give_up] = self._listened_s()
 
@@ -51,12 +50,15 @@ class Silence:
 
     def _advance(self) -> None:
         # The timer serves many requests, so it must not keep the context of the first one alive.
-        self._timer = self._loop.call_later(self._tick_s, self._tick, context=Context())
+        self._loop.call_later(self._tick_s, self._tick, self._timer_number + 1, context=Context())
+        self._timer_number, self._is_ticking = self._timer_number + 1, True
         self._last_tick, self._ticked_at = self._listened_s(), now_s()
 
-    def _tick(self) -> None:
+    def _tick(self, timer_number: int) -> None:
+        if timer_number != self._timer_number:
+            return
         if not self._waits:
-            self._timer = None
+            self._is_ticking = False
             return
         self._advance()
         if self._last_reply <= (overdue := self._last_tick - self.limit_s):
