@@ -127,12 +127,13 @@ def test_forgotten_calls_through_a_wrapper_share_no_results(store):
         assert function(value, 1) == ["ann", value, 1]
 
 
-def test_changed_default_is_another_call(store):
+@pytest.mark.parametrize("argument", [1, [1]])
+def test_changed_default_is_another_call(store, argument):
     tags = ["a"]
     function = cached(store, lambda value, tags=tags: tags)
-    assert function([1]) == function([1]) == ["a"]
+    assert function(argument) == function(argument) == ["a"]
     tags.append("b")
-    assert function([1]) == ["a", "b"]
+    assert function(argument) == ["a", "b"]
 
 
 def test_unreadable_result_of_a_forgotten_call_is_computed_again(store):

@@ -25,7 +25,6 @@ from tenure._services.caching.keys import (
     MAX_MEMOIZED_KEYS,
     PLAIN_VARIANT,
     KeyBuilder,
-    is_small_scalar,
 )
 from tenure._services.caching.methods import Method, may_be_method
 from tenure._services.caching.ownership import NameOwnership
@@ -89,10 +88,6 @@ class Entry:
         if self.name in self.remembered:
             self.remembered[self.name] = entry
         return entry
-
-
-def are_small_scalars(args: tuple[object, ...], kwargs: dict[str, object]) -> bool:
-    return all(map(is_small_scalar, (*args, *kwargs.values()) if kwargs else args))
 
 
 async def mark_evictable(calls: AsyncCalls) -> None:
@@ -175,10 +170,10 @@ class Decorator:
         The function returns the result. On a miss, or if the read would require contacting the leader, it returns the
         call's `Entry` instead.
         """
-        remembered: dict[object, Entry] = {}  # by the arguments if they are small scalars, or else by their `Call`
+        remembered: dict[object, Entry] = {}  # by the arguments if they fix the key, or else by their `Call`
         store, database = self._store, self._database
         digest = functools.cache(lambda: digest_of(function, store) + annotation.layout)
-        simple_key, has_overflowed, turns = keys.simple_keys().of, False, itertools.count()
+        simple_key, has_overflowed, hits = keys.simple_keys().of, False, itertools.count()
         load_plain: Callable[[bytes], Any] | None = None  # known once a call may be cached
 
         @functools.lru_cache(MAX_MEMOIZED_KEYS)
@@ -192,7 +187,7 @@ class Decorator:
             """Return the result of a simple call, or `MISSING` if it is not in memory or the call gets an entry."""
             if load_plain is None or (key := simple_key(args, kwargs)) is None:
                 return MISSING
-            if not (has_overflowed and next(turns) % HITS_PER_NEW_ENTRY) and are_small_scalars(args, kwargs):
+            if not (has_overflowed and next(hits) % HITS_PER_NEW_ENTRY) and keys.is_fixed(args, kwargs):
                 return MISSING
             if (view := reads_of(key)._view_now([key])) is UNDECIDED:
                 return MISSING
@@ -203,7 +198,7 @@ class Decorator:
             nonlocal has_overflowed, load_plain
             if (found := keys.of(args, kwargs)) is None or not may_cache():
                 return Entry(None, b"", b"", [], store, UNSTORED, loader(UNSTORED), remembered, None)
-            if not are_small_scalars(args, kwargs) and (known := remembered.get(call := found)):
+            if not keys.is_fixed(args, kwargs) and (known := remembered.get(call := found)):
                 return known
             key, index, variant = found
             reads, (signature, load) = reads_of(key), signed(variant)

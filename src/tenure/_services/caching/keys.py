@@ -41,6 +41,7 @@ PREFIX = b"tenure:cached:"
 INDEX_PREFIX = PREFIX + b"\0equal:"
 MAX_NAME_LENGTH = 500
 MAX_SCALAR_LENGTH = 200
+MAX_SIMPLE_ITEMS = 32  # a longer collection gains little from the shortcut, and is encoded twice if that fails
 MAX_MEMOIZED_KEYS, MAX_MEMOIZED_BINDINGS = 4096, 64  # for each function
 # An argument can have two forms; invalidate every combination for up to this many arguments.
 MAX_VARYING_ARGUMENTS = 6
@@ -96,6 +97,15 @@ def is_small_scalar(value: object) -> bool:
     if type(value) is str or type(value) is bytes:
         return len(value) <= MAX_SCALAR_LENGTH
     return type(value) in SCALAR_TYPES or isinstance(value, Enum)
+
+
+def is_immutable(value: object) -> bool:
+    """Whether a value's form cannot change. Of the types that have a form, the mutable ones cannot be hashed."""
+    try:
+        hash(value)
+    except TypeError:
+        return False
+    return True
 
 
 def is_anonymous_wrapper(function: Any) -> bool:
@@ -257,6 +267,8 @@ def canonical_collection(value: object, mode: Mode) -> str:
 
 
 def simple_form_of_collection(value: Collection[object]) -> str | None:
+    if len(value) > MAX_SIMPLE_ITEMS:
+        return None
     try:
         return joined_items(value, [SIMPLE_ITEM_FORMS[type(item)](item) for item in tuple(value)])
     except KeyError:
@@ -342,6 +354,7 @@ class KeyBuilder:
         self._full_count = len(parameters) if is_positional else -1  # so many positional arguments need no binding
         self._is_variadic = any(one.kind in (one.VAR_POSITIONAL, one.VAR_KEYWORD) for one in parameters)
         self._names, self._defaults = tuple(signature.parameters), tuple(one.default for one in parameters)
+        self._has_mutable_defaults = not all(map(is_immutable, self._defaults))
         # Binding would dominate the cost of a hit, and a program calls a function in only a few ways.
         self._positions = functools.lru_cache(MAX_MEMOIZED_BINDINGS)(
             functools.partial(find_positions, signature, self._bind)
@@ -349,6 +362,12 @@ class KeyBuilder:
         # By the unique forms, or their hash if they are long. Identifying a call takes more passes over the arguments.
         self._calls: dict[str | bytes, Call] = {}
         self._uncertain_counts = uncertain_counts(signature) if hasattr(function, "__wrapped__") else range(0)
+
+    def is_fixed(self, args: tuple[object, ...], kwargs: dict[str, object]) -> bool:
+        """Whether equal arguments of the same types always give this call's key, and are small enough to remember."""
+        values = (*args, *kwargs.values()) if kwargs else args
+        uses_mutable_default = self._has_mutable_defaults and (self._is_variadic or len(values) < len(self._names))
+        return not uses_mutable_default and all(map(is_small_scalar, values))
 
     def simple_keys(self) -> SimpleKeys:
         """Return a shortcut for `of`. It finds the keys of *simple* calls, which have `PLAIN_VARIANT` and no index."""

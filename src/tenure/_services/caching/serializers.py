@@ -70,8 +70,8 @@ def has_other_signature(value: bytes, signature: bytes) -> bool:
 
 
 def parse_result(value: bytes, end: int) -> Any:
-    """Decode the JSON at the start of a stored result, whose marks and signature begin at `end`."""
-    # Checking the last byte avoids parsing twice if a random number follows the JSON.
+    """Decode the JSON at the start of a stored result, whose marks and signature are `value[end:]`."""
+    # Release c2fd04af may put a number after the JSON. Checking the last byte avoids parsing such a result twice.
     if value[end - 1] in b']}"' and fast_decoder() is not None:
         try:
             return from_json(b"", value[:end])
