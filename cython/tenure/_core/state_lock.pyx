@@ -217,7 +217,7 @@ cdef class StateLock:
         self.word.fetch_and(~<uint32_t>WRITER_BIT, memory_order_release)
 
 
-cdef inline bint is_plain_duration(object given) except -1:
+cdef inline bint is_duration(object given) except -1:
     return type(given) is not bool and isinstance(given, (float, int, timedelta_type))
 
 
@@ -261,7 +261,7 @@ cdef class LeasedRead:
                 state machine written in Python.
         """
         cdef Cover cover
-        if (timeout is None or is_plain_duration(timeout)) and (max_age is None or is_valid_age(max_age)):
+        if (timeout is None or is_duration(timeout)) and (max_age is None or is_valid_age(max_age)):
             cover = cover_unless_closed(self.fence)
             if covers_all_keys(cover):
                 result = self.lock.call(function, cover.applied)

@@ -23,7 +23,7 @@ NUMBERED_PREFIX = b"\x03"  # the first byte of a numbered request
 SMALL_ANSWER_BYTES = 64  # the group always stores answers up to this size
 MIN_BODY_BYTES = 1 << 18  # below this size, copying a request is cheaper than sending it separately
 REPEATED_S = 43_200.0  # how long a write may be resent; members forget their answers after a day
-FINISHED = -math.inf  # stands for the time of a request that is no longer open
+FINISHED_AT = -math.inf  # stands for the time of a request that is no longer open
 MAX_IN_FLIGHT_S = 10.0  # how long an abandoned request can remain in flight to a member
 
 
@@ -103,7 +103,7 @@ class Session:
         self._open[number] = math.inf
         taken += (number,)
         oldest, now = self._oldest, now_s()
-        while self._open.get(oldest, FINISHED) < now:
+        while self._open.get(oldest, FINISHED_AT) < now:
             self._open.pop(oldest, None)
             oldest += 1
         self._oldest = oldest

@@ -20,8 +20,10 @@ lazy from .cluster import Member
 
 OWN_DATABASE = 16
 REPEATABLE, NUMBERED = 1, 2  # arguments of DELIVER
-DELETE = deduplication.encode_for_client(7, 1, 1, command((b"DEL", b"k")))
-INCREMENT = deduplication.encode_for_client(7, 1, 1, command((b"INCR", b"n")))
+DELETE, INCREMENT = (
+    deduplication.header_for_client(7, 1, 1, request) + request
+    for request in (command((b"DEL", b"k")), command((b"INCR", b"n")))
+)
 
 
 class Pair:
