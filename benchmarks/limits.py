@@ -69,6 +69,10 @@ async def measure(name, store, seconds):
     async def first(key):
         return store.limit(key, LIMIT, per=4 * seconds, exact=False) and flags.beta
 
+    # These come first, since the last case leaves the store busy with hundreds of thousands of counters.
+    for tasks in (1, 32):
+        took = statistics.median([await counted_us(store, tasks, seconds) for _ in range(5)])
+        print(f"{name:9} {f'counted, {tasks} at once':20} +{took:5.0f} us")
     thousand = itertools.cycle([f"user:{number}" for number in range(1000)])
     for case, request, keys in [
         ("one key", blocking, itertools.repeat("all")),
@@ -79,9 +83,6 @@ async def measure(name, store, seconds):
         without = await mean_us(bare, keys, 0.4 * seconds)
         added = statistics.median([await mean_us(request, keys, seconds) for _ in range(5)]) - without
         print(f"{name:9} {case:20} +{added:5.2f} us  {'within' if added <= GOAL_US else 'above'} the goal")
-    for tasks in (1, 32):
-        took = statistics.median([await counted_us(store, tasks, seconds) for _ in range(5)])
-        print(f"{name:9} {f'counted, {tasks} at once':20} +{took:5.0f} us")
 
 
 def compare_fields(count):
