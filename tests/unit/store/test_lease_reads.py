@@ -136,9 +136,13 @@ class Colour(enum.StrEnum):
     RED = "k"
 
 
-@pytest.mark.parametrize("key", [None, 7, bytearray(b"k"), memoryview(b"k"), "\ud800", Name("other"), Colour.RED])
+@pytest.mark.parametrize("key", [None, 7, bytearray(b"k"), memoryview(b"k"), "\ud800", Name("other")])
 def test_unsupported_key_type_falls_back(reads, key):
     assert reads.every(key) == LEFT_ALONE
+
+
+def test_enum_key_is_read_as_its_value(reads):
+    assert reads.every(Colour.RED) == reads.every("k") != LEFT_ALONE
 
 
 @pytest.mark.parametrize("timeout", ["1", b"", True, object()])
