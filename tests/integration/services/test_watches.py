@@ -112,12 +112,13 @@ def live(changes):
 def test_unrelated_writes_do_not_wake_the_reader(replica, monkeypatch):
     reads, read = [], journals.ChangeReader._read
     with live(replica.watch("a/")), live(replica.watch("z/")) as changes:
-        monkeypatch.setattr(journals.ChangeReader, "_read", lambda *given: reads.append(None) or read(*given))
+        monkeypatch.setattr(journals.ChangeReader, "_read", lambda *given: reads.append(given[0]) or read(*given))
         for _ in range(200):
             replica.increment("m/other")
         replica["z/flag"] = b""
         assert changes.next(HANG_S).key == b"z/flag"
-        assert len(reads) <= 4
+        # Stores that other tests share have readers too.
+        assert 1 <= sum(reader._backend is replica._backend for reader in reads) <= 4
 
 
 def test_short_lived_watches_miss_no_wakeup_under_concurrent_writes(replica):
