@@ -1,5 +1,6 @@
 """The shortcuts of a cache hit find the same result as the general path, and never that of another call."""
 
+import dataclasses
 import enum
 import functools
 import inspect
@@ -8,6 +9,7 @@ import json
 import math
 from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
+from typing import NamedTuple
 from uuid import UUID
 
 import pytest
@@ -134,6 +136,49 @@ def test_changed_default_is_another_call(store, argument):
     assert function(argument) == function(argument) == ["a"]
     tags.append("b")
     assert function(argument) == ["a", "b"]
+
+
+@dataclasses.dataclass(eq=False)
+class Options:
+    level: int = 1
+
+
+@dataclasses.dataclass(frozen=True)
+class Frozen:
+    inner: object
+
+
+class Pair(NamedTuple):
+    first: object
+    second: object = None
+
+
+class Label(str):  # noqa: SLOT000 - its instances need attributes
+    level = 1
+
+
+@pytest.mark.parametrize("make", [Options, Label])
+@pytest.mark.parametrize(
+    "wrap",
+    [lambda one: one, lambda one: (one,), lambda one: frozenset([one]), lambda one: frozendict(a=one), Frozen, Pair],
+    ids=["bare", "tuple", "frozenset", "frozendict", "frozen dataclass", "named tuple"],
+)
+def test_hashable_default_that_changes_in_place_is_another_call(store, make, wrap):
+    changing = make()
+    default = wrap(changing)
+    function = cached(store, lambda value, default=default: changing.level)
+    assert function(1) == function(1) == 1
+    changing.level = 2
+    assert function(1) == 2
+
+
+@pytest.mark.parametrize(
+    "default",
+    [None, 1.5, "a", NOON, NOON.time(), Decimal(1), UUID(int=1), Size.SMALL, object(), len, Frozen((1,)), Pair(1)],
+    ids=lambda default: type(default).__name__,
+)
+def test_call_with_an_immutable_default_is_remembered(default):
+    assert KeyBuilder(lambda value, default=default: None, "name", "json").is_fixed((1,), {})
 
 
 def test_unreadable_result_of_a_forgotten_call_is_computed_again(store):

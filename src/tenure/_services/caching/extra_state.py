@@ -94,3 +94,17 @@ def extra_state_of(value: Any) -> dict[str, object]:
     elif issubclass(kind, (datetime, time)) and value.fold:
         state["<fold>"] = value.fold
     return state
+
+
+def is_immutable(value: Any) -> bool:
+    """Whether neither a value's form nor its extra state can change. Even a hashable value may be mutable."""
+    kind: Any = type(value)
+    if (fields := layout_of(kind).fields) is not None:
+        is_frozen = kind.__dataclass_params__.frozen and not extra_state_of(value)
+        return is_frozen and all(is_immutable(getattr(value, name, None)) for name in fields)
+    if issubclass(kind, Enum) or not issubclass(kind, (*SCALAR_TYPES, *COLLECTION_TYPES)):
+        return True  # an enum's form is its name, and other objects, such as sentinels, have no form
+    if issubclass(kind, (list, set, dict)) or hasattr(value, "__dict__") or layout_of(kind).slots:
+        return False
+    parts = value.items() if issubclass(kind, frozendict) else value if issubclass(kind, COLLECTION_TYPES) else ()
+    return all(map(is_immutable, parts))

@@ -32,7 +32,7 @@ from tenure._api.commands import key_bytes
 from tenure._api.deferred_bodies import is_function
 from tenure._process.signatures import unevaluated_signature
 from tenure._services.caching.circuit_breaker import warn_once
-from tenure._services.caching.extra_state import PLAIN_TYPES, extra_state_of, layout_of
+from tenure._services.caching.extra_state import PLAIN_TYPES, extra_state_of, is_immutable, layout_of
 from tenure._services.caching.names import default_names_of, qualified_name
 from tenure.config import refuse
 from tenure.errors import InvalidArgument
@@ -97,15 +97,6 @@ def is_small_scalar(value: object) -> bool:
     if type(value) is str or type(value) is bytes:
         return len(value) <= MAX_SCALAR_LENGTH
     return type(value) in SCALAR_TYPES or isinstance(value, Enum)
-
-
-def is_immutable(value: object) -> bool:
-    """Whether a value's form cannot change. Of the types that have a form, the mutable ones cannot be hashed."""
-    try:
-        hash(value)
-    except TypeError:
-        return False
-    return True
 
 
 def is_anonymous_wrapper(function: Any) -> bool:
