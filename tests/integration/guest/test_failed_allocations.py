@@ -86,15 +86,16 @@ def test_open_blames_each_failed_allocation_on_memory_and_works_afterwards(tmp_p
 
 
 FAIL_EACH_ALLOCATION_OF_A_CALL = """
+import shutil
 from tenure._store.machine import KeyValueMachine
 from tenure.store import Store
 
 countdown = ctypes.c_int.in_dll(ctypes.CDLL(None), "loop_allocations_until_failure")
 errors = set()
-for failing in itertools.count(1):
-    engine = NativeEngine(
-        KeyValueMachine(), directory=f"{directory}{failing}", cluster_id="test", member_id=1, members={1: sys.argv[2]}
-    )
+
+def fail_allocation(failing):
+    group = {"cluster_id": "test", "member_id": 1, "members": {1: sys.argv[2]}}
+    engine = NativeEngine(KeyValueMachine(), directory=directory, **group)
     with Store(engine) as store:
         store.set("key", b"old", timeout=60)
         countdown.value = failing
@@ -106,8 +107,16 @@ for failing in itertools.count(1):
             if isinstance(error, Closed | MemberFailed):
                 wait_for_failure(engine, error)
         has_failed, countdown.value = countdown.value == 0, 0
-    if not has_failed:
+    shutil.rmtree(directory)
+    return has_failed
+
+for failing in itertools.count(1):
+    if not fail_allocation(failing):
         break
+# A new member's events thread also asks for the membership, so it may have taken the failure meant for `configuration`.
+deadline = time.monotonic() + 60
+while "MemoryError" not in errors and time.monotonic() < deadline:
+    fail_allocation(1)
 print(*errors)
 """
 
