@@ -36,7 +36,7 @@ LONG_FIELDS = [b"%03d" % number * 100 for number in range(90)]
 
 
 def run_tenure(*arguments: object) -> None:
-    subprocess.run([sys.executable, "-m", "tenure", *map(str, arguments)], check=True, timeout=50)
+    subprocess.run([sys.executable, "-m", "tenure", *map(str, arguments)], check=True)
 
 
 def django_store(directory: Path) -> tenure.Store:

@@ -15,13 +15,15 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from tests.harness.waiting import HANG_S
+
 PREFIX = "tenure-faults"
 NOBODY = "02:00:00:00:ff:ff"
 numbers = itertools.count(1)
 
 
 def run(*arguments: str, script: str | None = None) -> subprocess.CompletedProcess[str]:
-    done = subprocess.run(arguments, input=script, capture_output=True, text=True, timeout=30, check=False)
+    done = subprocess.run(arguments, input=script, capture_output=True, text=True, timeout=HANG_S, check=False)
     if done.returncode != 0:
         raise OSError(f"{' '.join(arguments)}: {done.stderr.strip() or done.returncode}\n{script or ''}")
     return done

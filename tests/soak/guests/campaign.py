@@ -23,6 +23,7 @@ from tests.integration.sharing.workers import keepers
 from tests.soak.guests.machine import WORKERS, Machine
 
 ARRIVAL_S = 0.1
+PATIENCE_S = 25  # longer than a request takes during an outage, but below gunicorn's default timeouts
 FLAGS_BETWEEN_FAULTS = 5
 SETTLED_S = 1.0  # time for workers to attach to a new member
 # The first pattern matches faulthandler's dump of a hung worker.
@@ -163,17 +164,20 @@ class Guests(Campaign):
             machine.stop()
 
     def check(self):
-        """Check flag propagation delays. Hangs, exits and lost flags are detected during the run."""
+        """Check the delays of flags, requests and exits. Hangs, exits and lost flags are detected during the run."""
         delays = sorted(delay_s for machine in self.machines for delay_s in delays_s(machine, self.writes))
         events = [one["event"] for machine in self.machines for one in machine.diary()]
         self.report.operations.update({"arrivals of flags": len(delays), "scheduled runs": events.count("run")})
         if not delays:
             return ["no flag has arrived"]
         median, high, longest = (delays[int(share * (len(delays) - 1))] * 1000 for share in (0.5, 0.99, 1))
-        self.report.notes += [
-            f"the delay of flags: median {median:.0f} ms, 99% {high:.0f} ms, longest {longest:.0f} ms",
-            f"the longest request took {self.longest_request_s:.1f} s",
-        ]
+        self.report.notes.append(
+            f"the delay of flags: median {median:.0f} ms, 99% {high:.0f} ms, longest {longest:.0f} ms"
+        )
+        longest_exit_s = max(machine.longest_exit_s for machine in self.machines)
+        for what, took_s in (("request", self.longest_request_s), ("exit", longest_exit_s)):
+            lines = self.report.slow if took_s > PATIENCE_S else self.report.notes
+            lines.append(f"the longest {what} took {took_s:.1f} s")
         if late := sum(delay_s > ARRIVAL_S for delay_s in delays):
             self.report.slow.append(f"{late} flags arrived later than {ARRIVAL_S} s")
         return []

@@ -1,9 +1,10 @@
 """A simulated machine: four gunicorn workers that share a member."""
 
 import json
+import time
 from pathlib import Path
 
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.hosts.servers import WebServer, is_running
 from tests.integration.hosts.table import Host
 
@@ -11,7 +12,11 @@ from tenure.admin import ask_status
 from tenure.errors import TenureError
 
 WORKERS = 4
-COMMAND = f"{{python}} -m gunicorn service:wsgi -c hooks.py -b 127.0.0.1:{{port}} -w {WORKERS} --timeout 30"
+HUNG_S = HANG_S - 5  # a worker logs its stacks just before the campaign gives up on it, and long before gunicorn does
+COMMAND = (
+    f"{{python}} -m gunicorn service:wsgi -c hooks.py -b 127.0.0.1:{{port}} -w {WORKERS} "
+    f"--timeout {2 * HANG_S:.0f} --graceful-timeout {2 * HANG_S:.0f}"
+)
 
 
 class Machine(WebServer):
@@ -19,6 +24,7 @@ class Machine(WebServer):
 
     Attributes:
         workers: the processes that must be running; empty while the campaign replaces them.
+        longest_exit_s: the longest time that old workers took to exit, after a stop or a reload.
     """
 
     programs = Path(__file__).with_name("programs")
@@ -27,8 +33,9 @@ class Machine(WebServer):
         super().__init__(Host("gunicorn", COMMAND + (" --preload" if id == 2 else "")), folder)
         self.id, self.admin = id, admin
         self.workers = set()
+        self.longest_exit_s = 0.0
         given = {"cluster": "guests", "member_id": id, "members": list(members.items()), "admin": admin}
-        (folder / "machine.json").write_text(json.dumps(given))
+        (folder / "machine.json").write_text(json.dumps(given | {"hung_s": HUNG_S}))
         (folder / "diary").touch()
 
     def diary(self):
@@ -44,10 +51,18 @@ class Machine(WebServer):
     def renew(self, how):
         """Start or reload the server, and wait until new workers have replaced the old ones."""
         before, old, self.workers = self.begun(), self.workers, set()
+        began = time.monotonic()
         how()
-        wait_until(lambda: len(self.begun() - before) >= WORKERS and not any(map(is_running, old)))
+        wait_until(lambda: not any(map(is_running, old)), "the old workers exit")
+        self.longest_exit_s = max(self.longest_exit_s, time.monotonic() - began)
+        wait_until(lambda: len(self.begun() - before) >= WORKERS, "the new workers start")
         self.workers = self.begun() - before
         assert len(self.workers) == WORKERS, f"a new worker of machine {self.id} has exited"
+
+    def stop(self):
+        began = time.monotonic()
+        super().stop()
+        self.longest_exit_s = max(self.longest_exit_s, time.monotonic() - began)
 
     def check_workers(self):
         gone = [pid for pid in self.workers if not is_running(pid)]

@@ -18,7 +18,7 @@ import tenure
 FOLDER = Path(__file__).parent
 GIVEN = json.loads((FOLDER / "machine.json").read_text())
 CALL_S = 2.0
-HUNG_S = 25  # longer than a request takes during an outage, but below gunicorn's timeout
+HUNG_S = GIVEN.pop("hung_s")
 LOOK_S = 0.01  # flag polling interval, which adds to the measured delay
 
 
