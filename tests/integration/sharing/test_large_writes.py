@@ -123,3 +123,61 @@ def test_requests_behind_a_full_socket_are_dropped_when_their_calls_give_up(body
     near, far = socket.socketpair()
     with near, far:
         assert asyncio.run(receive_all(near, far)) == first + last
+
+
+class Valve(socket.socket):
+    """Accepts nothing until it is opened, and then everything."""
+
+    def __init__(self, fileno):
+        super().__init__(fileno=fileno)
+        self.is_open, self.accepted = False, bytearray()
+
+    def send(self, data, flags=0):
+        if not self.is_open:
+            raise BlockingIOError
+        self.accepted += data
+        return len(data)
+
+
+async def sent_in_one_iteration(valve):
+    """Open the valve, and return what the first loop iteration that sends anything has sent."""
+    valve.is_open = True
+    while not valve.accepted:  # noqa: ASYNC110 - looks once in each iteration
+        await asyncio.sleep(0)
+    return bytes(valve.accepted)
+
+
+@pytest.fixture
+def valve():
+    near, far = socket.socketpair()
+    with Valve(near.detach()) as valve, far:
+        yield valve
+
+
+@pytest.mark.parametrize(("head", "body"), [(bytes(100_000), b""), (b"", LARGE)], ids=["small", "large"])
+def test_queued_requests_fill_the_socket_in_one_loop_iteration(valve, head, body):
+    async def send_all():
+        channel, calls = AsyncChannel(valve), []
+        for _ in range(10):
+            calls.append(asyncio.create_task(channel.ask(CALL, head, now_s() + HANG_S, bool, body)))
+            await asyncio.sleep(0)
+        return await sent_in_one_iteration(valve)
+
+    frames = (REQUEST_HEADER.pack(len(head + body), CALL, tag) + head + body for tag in range(1, 11))
+    assert asyncio.run(send_all()) == b"".join(frames)
+
+
+def test_queued_request_of_an_interrupted_call_is_never_sent(valve):
+    async def interrupt_the_second_call():
+        channel = AsyncChannel(valve)
+        first = asyncio.create_task(channel.ask(CALL, b"first", now_s() + HANG_S, bool))
+        await asyncio.sleep(0)
+        second = channel.ask(CALL, b"second", now_s() + HANG_S, bool)
+        second.send(None)
+        with pytest.raises(KeyboardInterrupt):
+            second.throw(KeyboardInterrupt())
+        sent = await sent_in_one_iteration(valve)
+        first.cancel()
+        return sent
+
+    assert asyncio.run(interrupt_the_second_call()) == REQUEST_HEADER.pack(5, CALL, 1) + b"first"
