@@ -7,6 +7,7 @@ import inspect
 import itertools
 import json
 import math
+import weakref
 from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from typing import NamedTuple
@@ -157,7 +158,17 @@ class Label(str):  # noqa: SLOT000 - its instances need attributes
     level = 1
 
 
-@pytest.mark.parametrize("make", [Options, Label])
+class Thawed(Frozen):
+    level = 1
+
+
+class Lazy:
+    @property
+    def __class__(self):
+        raise AssertionError("evaluated too early")
+
+
+@pytest.mark.parametrize("make", [Options, Label, lambda: Thawed(0)], ids=["dataclass", "str", "subclass of frozen"])
 @pytest.mark.parametrize(
     "wrap",
     [lambda one: one, lambda one: (one,), lambda one: frozenset([one]), lambda one: frozendict(a=one), Frozen, Pair],
@@ -179,6 +190,13 @@ def test_hashable_default_that_changes_in_place_is_another_call(store, make, wra
 )
 def test_call_with_an_immutable_default_is_remembered(default):
     assert KeyBuilder(lambda value, default=default: None, "name", "json").is_fixed((1,), {})
+
+
+def test_call_with_a_proxy_or_a_cycle_as_its_default_is_not_remembered():
+    options, cycle = Options(), Frozen(None)
+    object.__setattr__(cycle, "inner", (cycle,))
+    for default in (weakref.proxy(options), Lazy(), cycle):
+        assert not KeyBuilder(lambda value, default=default: None, "name", "json").is_fixed((1,), {})
 
 
 def test_unreadable_result_of_a_forgotten_call_is_computed_again(store):

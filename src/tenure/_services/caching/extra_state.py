@@ -7,6 +7,7 @@ does not name it.
 
 import contextlib
 import dataclasses
+import weakref
 from collections import OrderedDict
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -15,7 +16,7 @@ from functools import lru_cache
 from types import MemberDescriptorType
 from typing import Any, NamedTuple
 from uuid import UUID
-lazy from collections.abc import Callable
+lazy from collections.abc import Callable, Iterable
 
 from tenure._services.caching.names import qualified_name
 
@@ -52,6 +53,11 @@ def is_cached_property(attribute: object) -> bool:
 
 def has_native_content(kind: type) -> bool:
     return bool(kind.__flags__ & IMMUTABLE_TYPE_FLAG) and kind.__basicsize__ > object.__basicsize__
+
+
+def is_proxy(kind: type) -> bool:
+    """Whether instances may pose as objects of another class. Asking an instance would evaluate it, if it is lazy."""
+    return kind in weakref.ProxyTypes or any("__class__" in vars(base) for base in kind.__mro__[:-1])
 
 
 def find_layout(kind: type) -> Layout:
@@ -99,12 +105,23 @@ def extra_state_of(value: Any) -> dict[str, object]:
 def is_immutable(value: Any) -> bool:
     """Whether neither a value's form nor its extra state can change. Even a hashable value may be mutable."""
     kind: Any = type(value)
+    if is_proxy(kind):
+        return False
     if (fields := layout_of(kind).fields) is not None:
-        is_frozen = kind.__dataclass_params__.frozen and not extra_state_of(value)
-        return is_frozen and all(is_immutable(getattr(value, name, None)) for name in fields)
+        options = vars(kind).get("__dataclass_params__")  # an undecorated subclass accepts new attributes
+        if options is None or not options.frozen or extra_state_of(value):
+            return False
+        return are_immutable(getattr(value, name, None) for name in fields)
     if issubclass(kind, Enum) or not issubclass(kind, (*SCALAR_TYPES, *COLLECTION_TYPES)):
         return True  # an enum's form is its name, and other objects, such as sentinels, have no form
     if issubclass(kind, (list, set, dict)) or hasattr(value, "__dict__") or layout_of(kind).slots:
         return False
     parts = value.items() if issubclass(kind, frozendict) else value if issubclass(kind, COLLECTION_TYPES) else ()
-    return all(map(is_immutable, parts))
+    return are_immutable(parts)
+
+
+def are_immutable(values: Iterable[object]) -> bool:
+    try:
+        return all(map(is_immutable, values))
+    except RecursionError:  # a value contains itself
+        return False

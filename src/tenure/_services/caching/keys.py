@@ -32,7 +32,7 @@ from tenure._api.commands import key_bytes
 from tenure._api.deferred_bodies import is_function
 from tenure._process.signatures import unevaluated_signature
 from tenure._services.caching.circuit_breaker import warn_once
-from tenure._services.caching.extra_state import PLAIN_TYPES, extra_state_of, is_immutable, layout_of
+from tenure._services.caching.extra_state import PLAIN_TYPES, are_immutable, extra_state_of, layout_of
 from tenure._services.caching.names import default_names_of, qualified_name
 from tenure.config import refuse
 from tenure.errors import InvalidArgument
@@ -345,7 +345,7 @@ class KeyBuilder:
         self._full_count = len(parameters) if is_positional else -1  # so many positional arguments need no binding
         self._is_variadic = any(one.kind in (one.VAR_POSITIONAL, one.VAR_KEYWORD) for one in parameters)
         self._names, self._defaults = tuple(signature.parameters), tuple(one.default for one in parameters)
-        self._has_mutable_defaults = not all(map(is_immutable, self._defaults))
+        self._has_mutable_defaults = not are_immutable(self._defaults)
         # Binding would dominate the cost of a hit, and a program calls a function in only a few ways.
         self._positions = functools.lru_cache(MAX_MEMOIZED_BINDINGS)(
             functools.partial(find_positions, signature, self._bind)
