@@ -105,6 +105,8 @@ def extra_state_of(value: Any) -> dict[str, object]:
 def is_immutable(value: Any) -> bool:
     """Whether neither a value's form nor its extra state can change. Even a hashable value may be mutable."""
     kind: Any = type(value)
+    if kind in SCALAR_TYPES:  # a large collection has many of these
+        return True
     if is_proxy(kind):
         return False
     if (fields := layout_of(kind).fields) is not None:
