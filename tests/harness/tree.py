@@ -16,7 +16,7 @@ def git(root: Path, *arguments: str) -> bytes | None:
         return None
     try:
         return subprocess.run(["git", *arguments], cwd=root, check=True, capture_output=True).stdout
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return None
 
 

@@ -72,7 +72,7 @@ async def use_in_bursts(store, folder, name, is_over, is_former):
         except NotLeader:
             if not is_former:
                 raise
-        except (TenureError, TimeoutError):
+        except TenureError, TimeoutError:
             pass
 
     with (folder / f"{name}.permits").open("ab", buffering=0) as diary:

@@ -125,7 +125,7 @@ def test_a_missing_program_is_installed_once_from_conda_forge(tmp_path, path):
 
 
 def test_steps_cover_the_first_and_last_release_and_have_unique_result_files(tmp_path):
-    assert [step.name.split()[-1] for step in parts()["mixed"]] == [releases()[0], *2 * releases()[-1:]]
+    assert [step.name.split()[-1] for step in parts()["mixed"]] == [releases()[0], releases()[-1]]
     files = [running.result_file(tmp_path, part, step) for part, steps in parts().items() for step in steps]
     assert len(set(files)) == len(files)
 

@@ -131,7 +131,7 @@ def main(given: dict) -> None:
                     audit()
             except Closed:
                 return
-            except (Refused, OutcomeUnknown):
+            except Refused, OutcomeUnknown:
                 continue
 
     members = {int(id): address for id, address in given["members"].items()}

@@ -148,7 +148,7 @@ async def give_up(store: Any, diary: Diary, source: random.Random, caller: int) 
             out = await task
         except Refused:
             status = "fail"
-        except (asyncio.CancelledError, TenureError):
+        except asyncio.CancelledError, TenureError:
             status = "unknown"
         except Exception as error:  # noqa: BLE001
             status = strange(call, key, error)
