@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from typing import Any
 lazy from collections.abc import Callable
 
+from tenure._services.models.hints import first_field_key, pydantic_fields_of
 from tenure._services.settings.feed import Feed
-from tenure._services.settings.hints import first_field_key, pydantic_fields_of
 from tenure._services.settings.incomplete import Incomplete
 from tenure.config import refuse
 from tenure.errors import Timeout

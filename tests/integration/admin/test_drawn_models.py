@@ -18,7 +18,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from tests.harness.waiting import HANG_S, wait_until
 
-from tenure._services.settings.hints import types_in
+from tenure._services.models.hints import types_in
 from tenure.errors import InvalidArgument
 
 from .endpoints import BEARER, ask

@@ -13,9 +13,10 @@ import pytest
 
 from tenure._api.holders import MAX_NOTE_BYTES, held_from
 from tenure._observation.setting_values import editable_text, type_error
+from tenure._services.models.converters import Unfit
 from tenure._services.settings.catalog import Field, parse_field_notice
 from tenure._services.settings.fields import describe_fields
-from tenure._services.settings.models import ModelBuilder, Unfit
+from tenure._services.settings.models import ModelBuilder
 
 
 class Theme(enum.Enum):

@@ -14,7 +14,7 @@ from enum import Enum, Flag
 from typing import Any, NamedTuple
 lazy from collections.abc import Callable, Iterable
 
-from tenure._services.settings.hints import is_named_tuple
+from tenure._services.models.hints import is_named_tuple
 
 PROTOCOL = 5
 

@@ -14,8 +14,8 @@ from collections import Counter
 from collections.abc import Mapping, Set
 from typing import Any
 
-from tenure._services.settings.hints import field_keys, pydantic_fields_of
-from tenure._services.settings.models import Unfit
+from tenure._services.models.converters import Unfit
+from tenure._services.models.hints import field_keys, pydantic_fields_of
 
 UNTRACEABLE_ERROR = (
     "an element has stored fields that this model does not know, and it is unclear which new element should get them: "

@@ -6,7 +6,7 @@ from annotationlib import Format, call_evaluate_function
 from types import UnionType
 from typing import Annotated, Any, Literal, TypeVar, Union, cast, get_args, get_origin, get_type_hints, is_typeddict
 
-from tenure._services.settings.unresolved import without_undefined_names
+from tenure._services.models.unresolved import without_undefined_names
 
 MAX_HINTS = 2000  # a generic alias that refers to itself with other arguments has no end
 

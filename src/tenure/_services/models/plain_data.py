@@ -1,4 +1,4 @@
-"""Turns dataclasses and their fields into what JSON can hold. `build_converter` in `models` does the reverse."""
+"""Turns dataclasses and their fields into what JSON can hold. `converters` does the reverse."""
 
 import dataclasses
 from collections.abc import Mapping, Set
@@ -8,8 +8,8 @@ from operator import attrgetter
 from typing import Any
 lazy from collections.abc import Callable
 
-from tenure._services.settings.models import SCALARS
-from tenure._services.settings.text_types import TEXT_CLASSES, as_text_form
+from tenure._services.models.converters import SCALARS
+from tenure._services.models.text_types import TEXT_CLASSES, as_text_form
 
 PLAIN_CLASSES = frozenset(SCALARS)
 
