@@ -16,7 +16,7 @@ from tenure._process.threads import daemon_thread
 from tenure._shared.descriptors import Descriptor, private
 from tenure.errors import TenureError
 
-# The holder advertises this feature in the handshake. An older holder would misread release messages (H58).
+# Advertised in the handshake. The holder of a store in PostgreSQL lacks it, and would misread release messages (H58).
 RELEASE_ON_DEATH_FEATURE = "releases_on_death"
 EXIT_TIMEOUT_S = 1.0  # a dying process closes its connections shortly before its pidfd reports the exit
 SYS_PIDFD_OPEN = 434

@@ -12,7 +12,6 @@ from unittest import mock
 import pytest
 import redis
 from tests.harness.local_cluster import LocalCluster
-from tests.harness.older_leader import refuse_prefixes
 from tests.harness.postgresql_server import Server
 from tests.harness.product_timeouts import OUTAGE, long_grace_for_locks  # noqa: F401 - a fixture
 from tests.harness.timing import STABLE
@@ -381,23 +380,6 @@ def test_entries_under_an_earlier_key_prefix_are_still_evicted(small_store):
     for prefix in ("monday", "tuesday"):
         overfill(cache_over(small_store, prefix))
     assert cache_over(small_store, "tuesday").has_key("page39")
-
-
-@pytest.mark.parametrize("is_remote", [False, True])
-def test_prefix_that_an_older_leader_refuses_is_announced_later(tmp_path, monkeypatch, caplog, is_remote):
-    config = dataclasses.replace(STABLE, max_memory_bytes=1 << 20)
-    with (
-        tenure.open(tmp_path, redis="127.0.0.1:0", config=config) as member,
-        tenure.connect(member.engine.redis_address, timeout=HANG_S) as connection,
-    ):
-        cache, data = cache_over(connection if is_remote else member, compute_once=True), Database(member._backend, 1)
-        with monkeypatch.context() as older:
-            refuse_prefixes(older)
-            assert asyncio.run(cache.aget_or_set("first", lambda: 1)) == 1
-            overfill(cache)
-        data.write(b"SET", b"order:42:status", b"paid")
-        overfill(cache)
-        assert (data.write(b"EXISTS", b"order:42:status"), "KEY_PREFIX" in caplog.text) == (1, False)
 
 
 def test_prefix_that_the_store_cannot_keep_fails_no_call_and_is_logged(small_store, monkeypatch, caplog):

@@ -12,7 +12,7 @@ from tests.harness.waiting import wait_until
 
 from tenure.engine._machines import apply_thread, rollbacks
 from tenure.errors import CommandFailed, InvalidArgument
-from tenure.replicated import Replicated, _machine, command, workload
+from tenure.replicated import Replicated, command, workload
 from tenure.sim import PROFILES, Simulation
 
 from .stock import Short, Stock, left
@@ -134,22 +134,6 @@ def test_changing_declared_exceptions_does_not_affect_replay(tmp_path, first, th
             member.call(cls.take, "coat", 1)
         assert member.call(cls.take, "hat", 0) == 2
         member.close(graceful=False)
-
-
-def test_exception_declarations_are_ignored_until_all_members_support_them(monkeypatch):
-    with LocalCluster(3, machine=Strict) as cluster:
-        for replica in cluster.replicas.values():
-            replica.read(left)  # waits for its announcement, which the patch below would otherwise change too
-        cluster.stop(3)
-        with monkeypatch.context() as patch:
-            patch.setattr(_machine, "RAISES_FEATURE", "<nothing>")
-            cluster.start(3)
-            cluster.replicas[3].read(left)
-        with pytest.raises(CommandFailed, match="upgrade all members"):
-            cluster.replicas[1].call(Strict.take, "coat", 1)
-        cluster.engines[1].remove(3)
-        with pytest.raises(KeyError):
-            cluster.replicas[1].call(Strict.take, "coat", 1)
 
 
 def test_simulator_treats_declared_exceptions_as_results():

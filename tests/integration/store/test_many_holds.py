@@ -7,7 +7,6 @@ import math
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.harness.older_leader import reject_batched_renewals
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.store.ways import WAYS
@@ -47,32 +46,41 @@ def renew_now(held):
 
 
 def test_one_request_renews_all_kinds_and_only_the_lost_ones_are_lost(store, monkeypatch):
-    check_renewals(store, monkeypatch, is_older=False)
+    check_renewals(store, monkeypatch, is_refused=False)
 
 
 @pytest.mark.parametrize("way", [way for way in WAYS if way not in IN_ONE_PROCESS], indirect=True)
-def test_locks_are_renewed_singly_if_the_leader_knows_no_batches(store, monkeypatch):
+def test_locks_are_renewed_singly_if_the_leader_refuses_batches(store, monkeypatch):
     reject_batched_renewals(monkeypatch, store._groups.owner_of_name("{holds}"))
-    check_renewals(store, monkeypatch, is_older=True)
+    check_renewals(store, monkeypatch, is_refused=True)
 
 
-def check_renewals(store, monkeypatch, *, is_older):
+def reject_batched_renewals(monkeypatch, backend):
+    """Turn each request to renew many locks into one that the store rejects as malformed."""
+
+    def garble(request):
+        return locks.encode(locks.RENEW_MANY, b"", 0) if locks.kind_of(request) == locks.RENEW_MANY else request
+
+    for method in ("send", "send_async"):
+        send = getattr(backend, method)
+        monkeypatch.setattr(backend, method, lambda request, *rest, send=send: send(garble(request), *rest))
+
+
+def check_renewals(store, monkeypatch, *, is_refused):
     backend, kinds = store._groups.owner_of_name("{holds}"), []
     send = backend.send_async
     monkeypatch.setattr(backend, "send_async", lambda one, *rest: kinds.append(locks.kind_of(one)) or send(one, *rest))
     with contextlib.ExitStack() as stack:
         keys = [store.ephemeral(f"{{holds}}/{number}", b"up", ttl=HOUR + 0.001).acquire() for number in range(9)]
-        name = "{holds}" + "older" * is_older  # the other test's revoked lock lasts until its TTL ends
+        name = "{holds}" + "refused" * is_refused  # the other test's revoked lock lasts until its TTL ends
         others = [store.lock(name, ttl=HOUR), store.elected(name, ttl=HOUR)]
         held = keys + [one.acquire() for one in (*others, store.semaphore(name, 1, ttl=HOUR))]
         for one in held:
             stack.callback(one.release)
         kinds.clear()
         renew_now(held)
-        assert [kind for kind in kinds if kind in {locks.RENEW, locks.RENEW_MANY}] == [
-            locks.RENEW_MANY,
-            *[locks.RENEW] * len(held) * is_older,
-        ]
+        expected = (len(held) - 1, len(held)) if is_refused else (1, 0)
+        assert (kinds.count(locks.RENEW_MANY), kinds.count(locks.RENEW)) == expected
         store.delete("{holds}/0", "{holds}/4")
         store.set("{holds}/5", b"replaced")
         assert held[9].revoke(held[9].token)
