@@ -167,6 +167,25 @@ def test_queued_requests_fill_the_socket_in_one_loop_iteration(valve, head, body
     assert asyncio.run(send_all()) == b"".join(frames)
 
 
+@pytest.mark.parametrize(("head", "body"), [(bytes(200_000), b""), (b"", LARGE)], ids=["small", "large"])
+def test_most_of_a_burst_is_never_sent_if_the_holder_has_stopped_reading(valve, monkeypatch, head, body):
+    monkeypatch.setattr(channels, "GRACE_S", 0)
+
+    async def burst():
+        channel = AsyncChannel(valve)
+        waiting = asyncio.create_task(channel.ask(CALL, b"", now_s() + HANG_S, lambda: True))
+        valve.is_open = True
+        await asyncio.sleep(0)  # with this call pending, the burst is written only in the next iteration
+        valve.is_open = False
+        replies = await asyncio.gather(
+            *(channel.ask(CALL, head, now_s() + HANG_S, lambda: True, body) for _ in range(50))
+        )
+        await waiting
+        return replies
+
+    assert asyncio.run(burst()).count(NOT_SENT) >= 48
+
+
 def test_queued_request_of_an_interrupted_call_is_never_sent(valve):
     async def interrupt_the_second_call():
         channel = AsyncChannel(valve)
