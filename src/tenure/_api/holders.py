@@ -65,13 +65,13 @@ def holders_command(first: bytes = b"", end: bytes = b"") -> list[bytes]:
     return [b"TENURE.HOLDERS", first, end]
 
 
-def notice_request(kind: int, name: bytes, ttl_s: float = 0, note: bytes = b"") -> bytes:
+def notice_request(kind: int, name: bytes, ttl_s: float = 0, note: bytes = b"", value: bytes | None = None) -> bytes:
     """Build the request that publishes (`locks.ACQUIRE`) or removes (`locks.RELEASE`) a notice.
 
     The holder id is derived from `name`, so all processes count as the same holder and share one notice.
     """
     holder = int.from_bytes(hashlib.sha256(name).digest()[:8])
-    return locks.encode(kind, name, holder, int(ttl_s * 1000), 0, note)
+    return locks.encode(kind, name, holder, int(ttl_s * 1000), 0, note, value)
 
 
 def held_from(element: list[Any]) -> Held:

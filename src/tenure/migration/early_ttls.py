@@ -10,9 +10,8 @@ import heapq
 lazy from collections.abc import Iterable
 
 from tenure.migration import held_ttls
-from tenure.migration.copying import TTL_TOLERANCE_MS
 from tenure.migration.parts import batches_by_database
-from tenure.migration.values import now_ms
+from tenure.migration.values import TTL_TOLERANCE_MS, now_ms
 lazy from tenure.migration.parts import Address
 lazy from tenure.migration.server import Server
 

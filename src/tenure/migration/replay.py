@@ -10,7 +10,7 @@ import functools
 from typing import NamedTuple
 
 from tenure.migration.connection import ErrorReply, Interrupted, call_with_retries
-from tenure.migration.copying import FATAL_ERROR_PREFIXES, TTL_TOLERANCE_MS
+from tenure.migration.copying import FATAL_ERROR_PREFIXES
 from tenure.migration.held_ttls import may_set_field_ttls, real_expiry_ms, with_held_ttl
 from tenure.migration.large_values import command_bytes, first_error, oversized_argument_error
 from tenure.migration.parts import batches_by_database
@@ -18,7 +18,7 @@ from tenure.migration.report import MigrationError
 from tenure.migration.rewrites import to_client_command
 from tenure.migration.server import NO_TTL
 from tenure.migration.unfinished import CHECKPOINT_KEY
-from tenure.migration.values import now_ms
+from tenure.migration.values import TTL_TOLERANCE_MS, now_ms
 lazy from tenure.migration.connection import Command
 lazy from tenure.migration.parts import Address
 lazy from tenure.migration.report import Progress

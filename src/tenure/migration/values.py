@@ -14,6 +14,7 @@ StreamId = tuple[int, int]
 Kind = Literal["list", "set", "hash", "zset"]
 
 RAW_ID = struct.Struct(">QQ")
+TTL_TOLERANCE_MS = 2000
 DELETED, SAME_FIELDS = 1, 2  # flags of a stream entry
 HYPERLOGLOG_HEADER_BYTES = 16
 HYPERLOGLOG_REGISTERS = 16384
