@@ -100,6 +100,7 @@ def recover(directory: str, member_id: int | None, address: str | None, confirme
     from tenure.engine._directory.machine_file import has_python_machine
     from tenure.engine._network.addresses import split
     from tenure.errors import TenureError
+    from tenure.migration.cached_results import deletions_of_cached_results
 
     logging.basicConfig(level=logging.WARNING, stream=sys.stderr, format="%(levelname)s %(message)s")
     try:
@@ -118,7 +119,7 @@ def recover(directory: str, member_id: int | None, address: str | None, confirme
         if not confirmed and not recovery.pending(directory):
             survivor = recovery.survey(directory, member_id)
             confirm(directory, survivor)
-        recovered = recovery.recover(directory, member_id, own_address)
+        recovered = recovery.recover(directory, member_id, own_address, deletions_of_cached_results)
     except TenureError as error:
         exit_with(f"tenure: {error}", EXIT_REFUSED)
     if confirmed and recovered.damage:
