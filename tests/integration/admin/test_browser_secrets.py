@@ -3,6 +3,9 @@
 The tests share one store, so each has a prefix of its own.
 """
 
+import json
+from dataclasses import make_dataclass
+
 import pytest
 from tests.harness.waiting import HANG_S, wait_until
 
@@ -91,6 +94,59 @@ def test_password_in_a_url_is_masked_and_the_mask_is_never_saved(page, bodies, s
     page.locator("#editor-value").fill("postgresql://app:new@other/shop")
     page.keyboard.press("Enter")
     expect(page.locator("#setting-message")).to_have_text("url/database was saved.")
+    assert SECRET not in bodies()
+
+
+def test_tokens_and_passwords_are_masked_in_any_value_and_other_text_is_readable(page, bodies, store, with_token):
+    templates = {
+        "token": "https://{}@git.example/shop.git",
+        "punctuation": "amqp://app:{}@queue/shop",
+        "mistyped": "postgresql//app:{}@db/shop",
+        "query": "https://maps.example/v1?api_key={}&zoom=3",
+        "owner": "user:ann@example.com",
+    }
+    store.set_many({f"text/{name}": url.format(f"a@b/{SECRET}").encode() for name, url in templates.items()})
+    store["text/token"] = templates["token"].format(SECRET).encode()
+    store.settings("text/", make_dataclass("Texts", [(name, str, URL) for name in templates]))
+    unlock(page, with_token)
+    for name, url in templates.items():
+        for section in ("setting", "key"):
+            expect(row_of(page, section, f"text/{name}")).to_contain_text(url.format(MASK))
+    assert SECRET not in bodies()
+
+
+@pytest.mark.long(keep=1)
+@pytest.mark.parametrize(
+    ("field", "value"), [("mail", '{"host": "new"}'), ("database", "postgresql://default@new/shop")]
+)
+def test_new_host_without_the_password_of_the_default_needs_a_confirmation(page, store, with_token, field, value):
+    store.settings(f"unset-{field}/", Shop)
+    unlock(page, with_token)
+    answer_question(page, questions := [], agrees=False)
+    save(page, name := f"unset-{field}/{field}", value)
+    expect(page.locator("#editor-error")).to_contain_text("password")
+    assert (len(questions), name in store) == (1, False)
+    answer_question(page, questions, agrees=True)
+    page.keyboard.press("Enter")
+    expect(page.locator("#setting-message")).to_have_text(f"{name} was saved.")
+
+
+def test_nested_setting_shows_its_plain_fields_and_only_the_secret_is_retyped(page, bodies, store, with_token):
+    store.json["partly/mail"] = {"host": "old.example", "password": SECRET}
+    store.settings("partly/", Shop)
+    unlock(page, with_token)
+    shown = json.dumps({"host": "old.example", "password": MASK})
+    expect(row_of(page, "setting", "partly/mail")).to_contain_text(shown)
+    press(page, "Edit", "partly/mail")
+    expect(editor := page.locator("#editor-value")).to_have_value(shown)
+    picture(page, "nested", "body")
+    editor.fill(shown.replace("old", "new"))
+    page.keyboard.press("Enter")
+    expect(page.locator("#editor-error")).to_contain_text("only stands for the hidden password")
+    editor.fill(shown.replace(MASK, "another"))
+    page.keyboard.press("Enter")
+    expect(page.locator("#setting-message")).to_have_text("partly/mail was saved.")
+    assert store.json["partly/mail"] == {"host": "old.example", "password": "another"}
     assert SECRET not in bodies()
 
 

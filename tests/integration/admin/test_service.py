@@ -251,7 +251,7 @@ def test_admin_page_hides_secrets_but_allows_replacing_them(member, service, end
     service.json.set_many({"app/key": "private 1", "app/logins": [{"password": "private 2"}], "app/size": 7})
     service.settings("app/", model)
     rows = wait_until(lambda: len(rows := settings_of(endpoint)) == 3 and rows, "all", ignoring=NO_ANSWER)
-    assert [one["value"] for one in rows.values()] == ["**********", "**********", "7"]
+    assert [one["value"] for one in rows.values()] == ["**********", '[{"password": "**********"}]', "7"]
     assert rows["app/key"]["digest"] == rows["app/logins"]["digest"]
     assert "private" not in json.dumps([rows, ask(endpoint, "/page/keys", {}, BEARER)[:2]])
     change = {"id": rows["app/key"]["id"], "digest": rows["app/key"]["digest"], "value": "new"}

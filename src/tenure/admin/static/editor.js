@@ -6,6 +6,7 @@ import { ask } from "./session.js";
 
 const dialog = byId("editor");
 
+const MASK = "**********";
 const OUTCOME_POLL_MS = 1000;
 const UNKNOWN = "The change may have been stored all the same. This page will say so once it can find out.";
 
@@ -15,7 +16,7 @@ const UNKNOWN = "The change may have been stored all the same. This page will sa
 // function that describes the state of the save, and waits.
 export async function edit(setting, onLateSave) {
   const { id, name, type, default: initial, choices, text, is_secret } = setting;
-  const input = is_secret ? secretField() : choices.length ? choiceOf(choices, text) : textOf(text ?? "");
+  const input = is_secret && text === null ? secretField() : choices.length ? choiceOf(choices, text) : textOf(text ?? "");
   let [stored, outcome, saving] = [setting, "", null];
   let [unanswered, searching, failure] = [null, null, ""]; // the last request, while its outcome is unknown
   const isOpen = () => dialog.open && input.isConnected;
@@ -80,7 +81,7 @@ export async function edit(setting, onLateSave) {
     initial !== null && ["Default: ", element("code", initial), ". "],
     !choices.length && "Write JSON; text needs no quotes. ",
     stored.value !== null && text === null && `The stored value is ${is_secret ? "a secret" : "too long, or not text"}: enter a new one, or leave the field empty to keep it.`,
-    stored.is_hidden && text !== null && "The password is hidden, so enter it again when you change the value.",
+    (stored.is_hidden || text?.includes(MASK)) && text !== null && `Secrets are hidden, so enter each again in place of its ${MASK}.`,
   );
   offerReset();
   byId("editor-reset").onclick = () => {
