@@ -1,24 +1,17 @@
-"""With drawn models, records read back equal, the page saves only what the service accepts, and secrets stay hidden."""
+"""With drawn models, the page saves only what the service accepts, and secrets stay hidden."""
 
-import contextlib
-import enum
 import itertools
 import json
 import logging
-from dataclasses import field, make_dataclass
-from datetime import UTC, date, datetime, time, timedelta
-from decimal import Decimal
-from pathlib import Path
-from typing import Annotated, NamedTuple, NewType, TypeAliasType, TypedDict
+from typing import Annotated, NamedTuple, TypedDict
 from uuid import UUID
-from zoneinfo import ZoneInfo
 
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given
 from hypothesis import strategies as st
-from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.drawn_values import TYPES, dataclass_with, examples, pydantic_model_with
+from tests.harness.waiting import wait_until
 
-from tenure._services.models.hints import types_in
 from tenure.errors import InvalidArgument
 
 from .endpoints import BEARER, ask
@@ -29,36 +22,6 @@ SECRET = "zq7xk9vw"
 serials = itertools.count()
 
 
-def examples(count):
-    """Examples share one store, and each uses a prefix of its own."""
-    return settings(max_examples=count, suppress_health_check=list(HealthCheck))
-
-
-class Colour(enum.Enum):
-    RED = "red"
-    BLUE = 2
-
-
-class Access(enum.Flag):
-    READ = 1
-    WRITE = 2
-
-
-# Each pair is a type and a strategy for its values.
-KEYS = [(str, st.text(max_size=3)), (int, st.integers()), (UUID, st.uuids()), (Colour, st.sampled_from(Colour))]
-SCALARS = [
-    *KEYS,
-    (bool, st.booleans()),
-    (float, st.floats(allow_nan=False, allow_infinity=False)),
-    (bytes, st.binary(max_size=4)),
-    (Decimal, st.decimals(allow_nan=False, allow_infinity=False)),
-    (date, st.dates()),
-    (time, st.times()),
-    (datetime, st.datetimes(timezones=st.sampled_from([None, UTC]))),
-    (timedelta, st.timedeltas()),
-    (Path, st.sampled_from([Path("a/b.txt"), Path("/")])),
-    (Access, st.sampled_from([Access(0), Access.READ, Access.READ | Access.WRITE])),
-]
 LIMITED = [
     (Annotated[int, pydantic.Field(ge=0, le=100)], st.integers(-200, 200)),
     (pydantic.PositiveInt, st.integers(-2, 2)),
@@ -68,25 +31,6 @@ LIMITED = [
 ]
 
 
-def combined(types):
-    return st.one_of(
-        types.map(lambda a: (list[a[0]], st.lists(a[1], max_size=2))),
-        types.map(lambda a: (a[0] | None, st.none() | a[1])),
-        types.map(lambda a: (TypeAliasType("Alias", a[0]), a[1])),
-        st.sampled_from(SCALARS).map(lambda a: (NewType("New", a[0]), a[1])),
-        st.builds(lambda a, b: (a[0] | b[0], a[1] | b[1]), types, types),
-        st.builds(lambda a, b: (tuple[a[0], b[0]], st.tuples(a[1], b[1])), types, types),
-        st.builds(
-            lambda kind, a, b: (kind[a[0], b[0]], st.dictionaries(a[1], b[1], max_size=2).map(kind)),
-            st.sampled_from([dict, frozendict]),
-            st.sampled_from(KEYS),
-            types,
-        ),
-    )
-
-
-ZONED_TIMES = (time, st.times(timezones=st.sampled_from([UTC, ZoneInfo("Europe/Berlin")])))
-TYPES = st.recursive(st.sampled_from([*SCALARS, ZONED_TIMES]), combined, max_leaves=3)
 TEXTS = st.sampled_from(
     [
         "",
@@ -112,89 +56,12 @@ TEXTS = st.sampled_from(
 ).map(json.dumps)
 
 
-def dataclass_with(hint):
-    return make_dataclass("Model", [("value", hint, None)])
-
-
-def pydantic_model_with(hint):
-    return pydantic.create_model("Model", value=(hint, None))
-
-
 def listed_setting(endpoint, name):
     def find():
         rows = ask(endpoint, "/page/service", {}, BEARER)[1]["settings"]
         return next((row for row in rows if row["name"] == name and row["type"]), None)
 
     return wait_until(find, f"the page lists {name}")
-
-
-@st.composite
-def records(draw):
-    """Draw a model and a record. The record may be of a subclass, or have a field with `init=False`."""
-    hint, values = draw(TYPES)
-    value = draw(values)
-    shape = draw(st.sampled_from(["dataclass", "pydantic", "subclass", "init=False"]))
-    if shape == "pydantic" and not any(kind is frozendict for kind in types_in(hint)):
-        return (model := pydantic_model_with(hint)), model.model_construct(value=value)
-    if shape == "subclass":
-        model = dataclass_with(hint)
-        return model, make_dataclass("Subclass", [("extra", hint, None)], bases=(model,))(value, draw(values))
-    if shape == "init=False":
-        model = make_dataclass("Model", [("value", hint), ("extra", hint, field(init=False, default=None))])
-        record = model(value)
-        record.extra = draw(st.none() | values)
-        return model, record
-    return (model := dataclass_with(hint)), model(value)
-
-
-def zones_in(record):
-    """Count the time zones, which equality overlooks if they have no offset."""
-    return repr(record).count("tzinfo=")
-
-
-@examples(200)
-@given(records())
-def test_record_reads_back_equal_or_is_refused(member, drawn):
-    model, record = drawn
-    stored = member.records(f"{next(serials)}/", model)
-    try:
-        stored["a"] = record
-    except InvalidArgument:
-        assert "a" not in stored
-    else:
-        assert (stored["a"], zones_in(stored["a"])) == (record, zones_in(record))
-
-
-@examples(200)
-@given(records())
-def test_cached_record_comes_back_equal_and_is_refused_only_if_a_record_is(member, drawn):
-    model, record = drawn
-
-    def function() -> model:
-        return record
-
-    cached = member.cached(ttl=600, name=str(next(serials)), timeout=HANG_S)(function)
-    try:
-        results = [cached(), cached()]
-    except InvalidArgument:
-        stored = member.records(f"{next(serials)}/", model)
-        with contextlib.suppress(InvalidArgument):
-            stored["a"] = record
-            assert repr(stored["a"]) != repr(record)  # a record may change the class of a collection or a number
-    else:
-        assert [(result, zones_in(result)) for result in results] == [(record, zones_in(record))] * 2
-
-
-@pytest.mark.parametrize(("hint", "values"), SCALARS, ids=lambda part: getattr(part, "__name__", ""))
-@examples(15)
-@given(st.data())
-def test_dataclass_stores_every_value_of_an_ordinary_type(member, hint, values, data):
-    model = dataclass_with(tuple[hint, frozendict[UUID, hint], dict[Colour, hint]])
-    value = data.draw(values)
-    records = member.records("records/", model)
-    records["a"] = record = model((value, frozendict({UUID(int=1): value}), {Colour.RED: value}))
-    assert records["a"] == record
-    assert [type(part) for part in records["a"].value] == [type(value), frozendict, dict]
 
 
 MODELS = st.one_of(

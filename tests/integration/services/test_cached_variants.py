@@ -146,7 +146,8 @@ def test_value_of_a_cached_property_is_not_state(store):
 def test_extra_state_changes_no_key():
     """Every release must be able to invalidate the call."""
     keys = KeyBuilder(lambda value: None, "f", "json")
-    assert keys.of((tagged(Request(), "ann"),), {})[:2] == keys.of((Request(),), {})[:2]
+    one, other = (keys.identify(keys.encode((value,), {})) for value in (tagged(Request(), "ann"), Request()))
+    assert one[:2] == other[:2]
 
 
 def test_frozendict_is_an_argument_like_the_equal_dictionary(store):

@@ -701,6 +701,20 @@ def test_records_are_stored_listed_updated_and_removed(store, plain):
         resumed.close()
 
 
+def test_records_serve_as_sliding_sessions(store):
+    sessions = store.records("sessions/", User)
+    assert [sessions.set_if_absent("ann:1", User(name), ex=1000) for name in ("Ann", "Eve")] == [True, False]
+    for id in ("ann:2", "anna:1"):
+        sessions.set(id, User("Ann"))
+    assert (sessions.expire("ann:1", ex=5000), sessions.expire("ann:1", ex=2000, gt=True)) == (True, False)
+    assert 2000 < sessions.ttl("ann:1") <= 5000
+    assert (sessions.ttl("ann:2"), sessions.ttl("bob"), sessions.expire("bob", ex=1)) == (math.inf, None, False)
+    assert list(sessions.keys("ann:")) == ["ann:1", "ann:2"]
+    assert list(sessions.items("ann:", stop="ann:2")) == [("ann:1", User("Ann"))]
+    with pytest.raises(InvalidArgument, match="name: expected str"):
+        sessions.set_if_absent("bob", User(7))
+
+
 # --------------------------------------------------------------------------------------------------------- API parity
 
 

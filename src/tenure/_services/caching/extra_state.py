@@ -7,24 +7,19 @@ does not name it.
 
 import contextlib
 import dataclasses
-import weakref
 from collections import OrderedDict
-from datetime import date, datetime, time, timedelta
-from decimal import Decimal
+from datetime import datetime, time
 from enum import Enum
 from functools import lru_cache
 from types import MemberDescriptorType
 from typing import Any, NamedTuple
-from uuid import UUID
-lazy from collections.abc import Callable, Iterable
+lazy from collections.abc import Callable
 
 from tenure._services.caching.names import qualified_name
+from tenure._services.models.parts import COLLECTION_TYPES, SCALAR_TYPES, has_native_content, structure_of
 
-SCALAR_TYPES = (str, int, float, bytes, date, time, timedelta, UUID, Decimal)
-COLLECTION_TYPES: tuple[type[Any], ...] = (list, tuple, set, frozenset, dict, frozendict)
 # The types whose instances have no extra state of their own.
 PLAIN_TYPES = frozenset({type(None), bool, *SCALAR_TYPES, *COLLECTION_TYPES} - {time})
-IMMUTABLE_TYPE_FLAG = 1 << 8  # set for the classes that are written in C
 MAX_REMEMBERED_CLASSES = 1024
 
 
@@ -46,20 +41,6 @@ class Layout(NamedTuple):
     base: type[Any] | None
 
 
-def is_cached_property(attribute: object) -> bool:
-    """Whether a class attribute is a `cached_property`. Django and other libraries have their own, of that name."""
-    return any(base.__name__ == "cached_property" for base in type(attribute).__mro__)
-
-
-def has_native_content(kind: type) -> bool:
-    return bool(kind.__flags__ & IMMUTABLE_TYPE_FLAG) and kind.__basicsize__ > object.__basicsize__
-
-
-def is_proxy(kind: type) -> bool:
-    """Whether instances may pose as objects of another class. Asking an instance would evaluate it, if it is lazy."""
-    return kind in weakref.ProxyTypes or any("__class__" in vars(base) for base in kind.__mro__[:-1])
-
-
 def find_layout(kind: type) -> Layout:
     fields, base = None, None
     if dataclasses.is_dataclass(kind) and not issubclass(kind, (*SCALAR_TYPES, Enum)):
@@ -67,7 +48,7 @@ def find_layout(kind: type) -> Layout:
         base = next(filter(has_native_content, kind.__mro__), None)
     owners = [owner for owner in reversed(kind.__mro__) if owner not in PLAIN_TYPES]
     attributes = {name: attribute for owner in owners for name, attribute in vars(owner).items()}
-    omitted = frozenset((*(fields or ()), *(name for name, one in attributes.items() if is_cached_property(one))))
+    omitted = structure_of(kind).memos.union(fields or ())
     slots = tuple(
         (name, one)
         for name, one in attributes.items()
@@ -100,30 +81,3 @@ def extra_state_of(value: Any) -> dict[str, object]:
     elif issubclass(kind, (datetime, time)) and value.fold:
         state["<fold>"] = value.fold
     return state
-
-
-def is_immutable(value: Any) -> bool:
-    """Whether neither a value's form nor its extra state can change. Even a hashable value may be mutable."""
-    kind: Any = type(value)
-    if kind in SCALAR_TYPES:  # a large collection has many of these
-        return True
-    if is_proxy(kind):
-        return False
-    if (fields := layout_of(kind).fields) is not None:
-        options = vars(kind).get("__dataclass_params__")  # an undecorated subclass accepts new attributes
-        if options is None or not options.frozen or extra_state_of(value):
-            return False
-        return are_immutable(getattr(value, name, None) for name in fields)
-    if issubclass(kind, Enum) or not issubclass(kind, (*SCALAR_TYPES, *COLLECTION_TYPES)):
-        return True  # an enum's form is its name, and other objects, such as sentinels, have no form
-    if issubclass(kind, (list, set, dict)) or hasattr(value, "__dict__") or layout_of(kind).slots:
-        return False
-    parts = value.items() if issubclass(kind, frozendict) else value if issubclass(kind, COLLECTION_TYPES) else ()
-    return are_immutable(parts)
-
-
-def are_immutable(values: Iterable[object]) -> bool:
-    try:
-        return all(map(is_immutable, values))
-    except RecursionError:  # a value contains itself
-        return False

@@ -17,6 +17,7 @@ from tenure.errors import InvalidArgument
 from tenure.machine import text_of
 
 type Converter = Callable[[Any], Any]  # from parsed JSON to a field's type; raises ValueError
+type Builder = Callable[[Any, tuple[Any, ...]], Converter]  # takes the first two arguments of `build_converter`
 
 COLLECTIONS = {list: list, set: set, frozenset: frozenset, tuple: tuple, abc.Sequence: tuple}
 SCALARS = (bool, int, float, str, NoneType)
@@ -98,27 +99,25 @@ def is_required(field: dataclasses.Field[Any]) -> bool:
     return field.init and field.default is field.default_factory is dataclasses.MISSING
 
 
-def field_converters(model: type, outer: tuple[Any, ...]) -> dict[str, Converter]:
+def field_converters(model: type, outer: tuple[Any, ...], build: Builder) -> dict[str, Converter]:
     """Return a converter for each field of a dataclass. `outer` lists the enclosing dataclasses and aliases."""
     try:
         hints = get_type_hints(model)
     except NameError as error:
         raise InvalidArgument(f"model: cannot resolve the types of {model.__name__}: {error}", field="model") from None
-    return {
-        field.name: build_converter(hints[field.name], (*outer, model))
-        for field in dataclasses.fields(model)
-        if field.init
-    }
+    return {field.name: build(hints[field.name], (*outer, model)) for field in dataclasses.fields(model) if field.init}
 
 
-def build_converter(hint: Any, outer: tuple[Any, ...]) -> Converter:
+def build_converter(hint: Any, outer: tuple[Any, ...], build: Builder | None = None) -> Converter:
     """Return the function that converts parsed JSON to the type `hint`.
 
     An unsupported type raises `InvalidArgument` now, rather than when the field first gets a stored value.
+    `build` makes the converters for the parts of `hint`, so that a caller can support further types.
     """
+    build = build or build_converter
     kind, arguments = get_origin(hint) or hint, get_args(hint)
     if kind is Annotated or isinstance(kind, NewType | TypeAliasType):
-        return build_converter(named_type(hint, outer), (hint, *outer))
+        return build(named_type(hint, outer), (hint, *outer))
     if kind is Any or kind is object:
         return lambda value: value
     if kind in SCALARS:
@@ -132,25 +131,25 @@ def build_converter(hint: Any, outer: tuple[Any, ...]) -> Converter:
     if isinstance(kind, type) and issubclass(kind, Enum):
         return partial(convert_choice, [(member.value, member) for member in kind])
     if kind in (Union, UnionType):
-        return partial(convert_union, [build_converter(member, outer) for member in arguments])
+        return partial(convert_union, [build(member, outer) for member in arguments])
     if kind in COLLECTIONS and (kind is not tuple or not arguments or arguments[1:] == (...,)):
-        item = build_converter(arguments[0] if arguments else Any, outer)
+        item = build(arguments[0] if arguments else Any, outer)
         return partial(convert_collection, COLLECTIONS[kind], item, arguments[0] if arguments else None)
     if kind is tuple:
-        return partial(convert_tuple, [build_converter(member, outer) for member in arguments])
+        return partial(convert_tuple, [build(member, outer) for member in arguments])
     if kind is frozendict:
-        convert = build_converter(GenericAlias(dict, arguments) if arguments else dict, outer)
+        convert = build(GenericAlias(dict, arguments) if arguments else dict, outer)
         return lambda value: frozendict(convert(value))
     if kind in (dict, abc.Mapping) and arguments:
         arguments = (named_type(arguments[0], outer), *arguments[1:])
     if kind in (dict, abc.Mapping) and arguments[:1] in ((), (str,)):
-        item = build_converter(arguments[1] if arguments else Any, outer)
+        item = build(arguments[1] if arguments else Any, outer)
         return lambda value: {name: item(member) for name, member in expect_type(dict, value).items()}
     if kind in (dict, abc.Mapping) and is_key_type(arguments[0]):
-        key, item = (build_converter(member, outer) for member in arguments)
+        key, item = (build(member, outer) for member in arguments)
         return partial(convert_mapping, integer_key if arguments[0] is int else partial(convert_key, key), item)
     if isinstance(kind, type) and dataclasses.is_dataclass(kind) and kind not in outer:
-        return dataclass_converter(kind, field_converters(kind, outer))
+        return dataclass_converter(kind, field_converters(kind, outer, build))
     raise unsupported_type(hint, outer)
 
 

@@ -16,6 +16,18 @@ def is_pydantic(model: object) -> bool:
     return isinstance(model, type) and hasattr(model, "__pydantic_validator__")
 
 
+def is_model(kind: object) -> bool:
+    """Whether `kind` is a dataclass or a pydantic model."""
+    return isinstance(kind, type) and (dataclasses.is_dataclass(kind) or is_pydantic(kind))
+
+
+def field_names_of(kind: type) -> list[str]:
+    """Return the fields of a dataclass or pydantic model. Other classes have none."""
+    if dataclasses.is_dataclass(kind):
+        return [field.name for field in dataclasses.fields(kind)]
+    return list(pydantic_fields_of(kind)) if is_pydantic(kind) else []
+
+
 def pydantic_fields_of(model: Any) -> dict[str, Any]:
     """Return the fields of a pydantic model or pydantic dataclass by name; an empty dictionary for any other class."""
     # `BaseModel` itself is incomplete too, but has no fields, and must be left alone.

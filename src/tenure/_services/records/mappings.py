@@ -103,10 +103,13 @@ class Records[M](StoreRecords[M], WritableRecords[M]):
         keys = self._codec.keys_of(ids)
         return self._codec.decode_many(keys, self._source.get_many(keys, max_age=max_age, timeout=timeout))
 
-    def keys(self, *, max_age: Duration | None = None, timeout: Duration | None = None) -> Iterator[str]:
+    def keys(
+        self, prefix: str = "", *, max_age: Duration | None = None, timeout: Duration | None = None
+    ) -> Iterator[str]:
         """Return an iterator over a consistent snapshot of the ids, in the byte order of their UTF-8.
 
         Args:
+            prefix: include only the ids that begin with this text.
             max_age: allow a result up to this many seconds old, so that it can come from local memory. By default, the
                 read sees every acknowledged write.
             timeout: seconds to wait for an answer. Defaults to the store's timeout (normally 10 s).
@@ -116,10 +119,12 @@ class Records[M](StoreRecords[M], WritableRecords[M]):
             Timeout: no answer arrived in time, for example because the group has no leader.
             TenureError: any other failure, such as `Closed`. All are in `tenure.errors`.
         """
-        return map(self._codec.id_of, self._source.keys(self._codec.prefix, max_age=max_age, timeout=timeout))
+        keys = self._source.keys(self._codec.key_of(prefix), max_age=max_age, timeout=timeout)
+        return map(self._codec.id_of, keys)
 
     def items(
         self,
+        prefix: str = "",
         *,
         start: str | None = None,
         stop: str | None = None,
@@ -131,6 +136,7 @@ class Records[M](StoreRecords[M], WritableRecords[M]):
         """Return an iterator over a consistent snapshot of (id, record) pairs, in the order of `keys`.
 
         Args:
+            prefix: include only the ids that begin with this text.
             start: the lowest id, inclusive.
             stop: the highest id, exclusive.
             reverse: whether to list in descending order.
@@ -145,11 +151,9 @@ class Records[M](StoreRecords[M], WritableRecords[M]):
             Timeout: no answer arrived in time, for example because the group has no leader.
             TenureError: any other failure, such as `Closed`. All are in `tenure.errors`.
         """
-        codec = self._codec
-        pairs = self._source.items(
-            codec.prefix, **codec.range_of(start, stop), reverse=reverse, limit=limit, max_age=max_age, timeout=timeout
-        )
-        return map(codec.decode_pair, pairs)
+        bounds = self._codec.range_of(prefix, start, stop)
+        pairs = self._source.items(**bounds, reverse=reverse, limit=limit, max_age=max_age, timeout=timeout)
+        return map(self._codec.decode_pair, pairs)
 
     def set(
         self,
@@ -179,6 +183,49 @@ class Records[M](StoreRecords[M], WritableRecords[M]):
         """
         encoded = self._codec.encode(key := self._codec.key_of(id), record)
         self._source.set(key, encoded, ex=ex, px=px, keep_ttl=keep_ttl, timeout=timeout)
+
+    def set_if_absent(
+        self,
+        id: str,
+        record: M,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Store `record` only if no record has this `id`, and return whether it was stored.
+
+        If callers race, only one succeeds. `ex`, `px`, `timeout` and the errors are the same as for `set`.
+        """
+        encoded = self._codec.encode(key := self._codec.key_of(id), record)
+        return bool(self._source.set_if_absent(key, encoded, ex=ex, px=px, timeout=timeout))
+
+    def ttl(self, id: str, *, timeout: Duration | None = None) -> float | None:
+        """Return the remaining TTL of the record with this `id`: `math.inf` if it has none, None if it is missing.
+
+        The TTL is in seconds. `timeout` and the errors are the same as for `KeyValue.ttl`.
+        """
+        seconds: float | None = self._source.ttl(self._codec.key_of(id), timeout=timeout)
+        return seconds
+
+    def expire(
+        self,
+        id: str,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        nx: bool = False,
+        xx: bool = False,
+        gt: bool = False,
+        lt: bool = False,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Set the TTL of the record with this `id`, counted from now. Returns whether it was set.
+
+        `ex`, `px`, `nx`, `xx`, `gt`, `lt`, `timeout` and the errors are the same as for `KeyValue.expire`.
+        """
+        key = self._codec.key_of(id)
+        return bool(self._source.expire(key, ex=ex, px=px, nx=nx, xx=xx, gt=gt, lt=lt, timeout=timeout))
 
     def delete(self, id: str, *, timeout: Duration | None = None) -> bool:
         """Delete the record with this id, even if it does not fit the model. Returns whether it existed.
@@ -231,7 +278,7 @@ class Records[M](StoreRecords[M], WritableRecords[M]):
         Raises:
             KeyError: the record does not exist.
             InvalidArgument: the stored value or the function's result does not fit the model, or the function has
-                replaced a list element that has unknown fields. Nothing was written.
+                changed an unstored attribute or replaced a list element that has unknown fields. Nothing was written.
             Timeout: the write was not accepted in time and had no effect.
             OutcomeUnknown: no answer arrived, so the write may or may not take effect.
             TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
@@ -280,12 +327,16 @@ class AsyncRecords[M](StoreRecords[M]):
         keys = self._codec.keys_of(ids)
         return self._codec.decode_many(keys, await self._source.get_many(keys, max_age=max_age, timeout=timeout))
 
-    def keys(self, *, max_age: Duration | None = None, timeout: Duration | None = None) -> AsyncIterator[str]:
+    def keys(
+        self, prefix: str = "", *, max_age: Duration | None = None, timeout: Duration | None = None
+    ) -> AsyncIterator[str]:
         """Asynchronously iterate over a consistent snapshot of the ids. See `Records.keys`."""
-        return AsyncMap(self._codec.id_of, self._source.keys(self._codec.prefix, max_age=max_age, timeout=timeout))
+        keys = self._source.keys(self._codec.key_of(prefix), max_age=max_age, timeout=timeout)
+        return AsyncMap(self._codec.id_of, keys)
 
     def items(
         self,
+        prefix: str = "",
         *,
         start: str | None = None,
         stop: str | None = None,
@@ -295,11 +346,9 @@ class AsyncRecords[M](StoreRecords[M]):
         timeout: Duration | None = None,
     ) -> AsyncIterator[tuple[str, M]]:
         """Asynchronously iterate over a consistent snapshot of (id, record) pairs. See `Records.items`."""
-        codec = self._codec
-        pairs = self._source.items(
-            codec.prefix, **codec.range_of(start, stop), reverse=reverse, limit=limit, max_age=max_age, timeout=timeout
-        )
-        return AsyncMap(codec.decode_pair, pairs)
+        bounds = self._codec.range_of(prefix, start, stop)
+        pairs = self._source.items(**bounds, reverse=reverse, limit=limit, max_age=max_age, timeout=timeout)
+        return AsyncMap(self._codec.decode_pair, pairs)
 
     async def set(
         self,
@@ -314,6 +363,40 @@ class AsyncRecords[M](StoreRecords[M]):
         """Replace the whole record, including any fields that the model does not know. See `Records.set`."""
         encoded = self._codec.encode(key := self._codec.key_of(id), record)
         await self._source.set(key, encoded, ex=ex, px=px, keep_ttl=keep_ttl, timeout=timeout)
+
+    async def set_if_absent(
+        self,
+        id: str,
+        record: M,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Store `record` only if no record has this `id`, and return whether it was. See `Records.set_if_absent`."""
+        encoded = self._codec.encode(key := self._codec.key_of(id), record)
+        return bool(await self._source.set_if_absent(key, encoded, ex=ex, px=px, timeout=timeout))
+
+    async def ttl(self, id: str, *, timeout: Duration | None = None) -> float | None:
+        """Return the remaining TTL of the record with this `id`, or None if it is missing. See `Records.ttl`."""
+        seconds: float | None = await self._source.ttl(self._codec.key_of(id), timeout=timeout)
+        return seconds
+
+    async def expire(
+        self,
+        id: str,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        nx: bool = False,
+        xx: bool = False,
+        gt: bool = False,
+        lt: bool = False,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Set the TTL of the record with this `id`, and return whether it was set. See `Records.expire`."""
+        key = self._codec.key_of(id)
+        return bool(await self._source.expire(key, ex=ex, px=px, nx=nx, xx=xx, gt=gt, lt=lt, timeout=timeout))
 
     async def delete(self, id: str, *, timeout: Duration | None = None) -> bool:
         """Delete the record with this id, and return whether it existed. See `Records.delete`."""

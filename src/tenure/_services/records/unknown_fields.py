@@ -77,7 +77,7 @@ class UnknownFields:
         elif (stored_parts := stored_elements(stored, known, is_ordered=not isinstance(value, Set))) is None:
             origin.is_untraceable = not paths_in(stored) <= paths_in(known)
             return origin
-        for name, part in parts_of(value, known).items():
+        for name, part in objects_in(value, known).items():
             if name in stored_parts and (traced := self._trace(part, stored_parts[name], known[name])):
                 origin.parts[name] = traced
         return origin
@@ -85,7 +85,7 @@ class UnknownFields:
     def _note_kept(self, value: Any, dumped: Any) -> None:
         if value is not None:
             self._kept.add(id(value))
-            for name, part in parts_of(value, dumped).items():
+            for name, part in objects_in(value, dumped).items():
                 self._note_kept(part, dumped[name])
 
     def _merge(self, value: Any, dumped: Any, replaced: Origin | None, field: str) -> Any:
@@ -97,7 +97,7 @@ class UnknownFields:
             if dumped != origin.known:
                 raise Unfit({field or "root": UNTRACEABLE_ERROR})
             return origin.stored
-        parts, merged = parts_of(value, dumped), dumped.copy()
+        parts, merged = objects_in(value, dumped), dumped.copy()
         if isinstance(dumped, dict):
             for name, item in origin.unknown.items():
                 if name not in dumped and is_ignored(value, merged, {name: item}):
@@ -134,7 +134,7 @@ class UnknownFields:
 # ------------------------------------------------------------------------------------------ from JSON to Python objects
 
 
-def parts_of(value: Any, dumped: Any) -> dict[Any, Any]:
+def objects_in(value: Any, dumped: Any) -> dict[Any, Any]:
     """Return the Python object for each object and list in `dumped`, the JSON of `value`, by name or position.
 
     The object is None where that is unclear: in a set, or if a serializer has rearranged the data.

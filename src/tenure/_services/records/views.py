@@ -47,16 +47,23 @@ class SnapshotRecords[M]:
         keys = self._codec.keys_of(ids)
         return self._codec.decode_many(keys, self._source.get_many(keys))
 
-    def keys(self) -> Iterator[str]:
-        """Return an iterator over the ids, in the byte order of their UTF-8."""
-        return map(self._codec.id_of, self._source.keys(self._codec.prefix))
+    def keys(self, prefix: str = "") -> Iterator[str]:
+        """Return an iterator over the ids that begin with `prefix`, in the byte order of their UTF-8."""
+        return map(self._codec.id_of, self._source.keys(self._codec.key_of(prefix)))
 
     def items(
-        self, *, start: str | None = None, stop: str | None = None, reverse: bool = False, limit: int | None = None
+        self,
+        prefix: str = "",
+        *,
+        start: str | None = None,
+        stop: str | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
     ) -> Iterator[tuple[str, M]]:
         """Return an iterator over (id, record) pairs, in the order of `keys`.
 
         Args:
+            prefix: include only the ids that begin with this text.
             start: the lowest id, inclusive.
             stop: the highest id, exclusive.
             reverse: whether to list in descending order.
@@ -65,9 +72,13 @@ class SnapshotRecords[M]:
         Raises:
             InvalidArgument: raised during iteration if a stored value does not fit the model.
         """
-        codec = self._codec
-        pairs = self._source.items(codec.prefix, **codec.range_of(start, stop), reverse=reverse, limit=limit)
-        return map(codec.decode_pair, pairs)
+        pairs = self._source.items(**self._codec.range_of(prefix, start, stop), reverse=reverse, limit=limit)
+        return map(self._codec.decode_pair, pairs)
+
+    def ttl(self, id: str) -> float | None:
+        """Return the remaining TTL of the record with this `id`: `math.inf` if it has none, None if it is missing."""
+        seconds: float | None = self._source.ttl(self._codec.key_of(id))
+        return seconds
 
     def __getitem__(self, id: str) -> M:
         if (stored := self._source.get(key := self._codec.key_of(id))) is None:
@@ -119,6 +130,23 @@ class TransactionRecords[M](WritableRecords[M]):
             key := self._codec.key_of(id), self._codec.encode(key, record), ex=ex, px=px, keep_ttl=keep_ttl
         )
 
+    def expire(
+        self,
+        id: str,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        nx: bool = False,
+        xx: bool = False,
+        gt: bool = False,
+        lt: bool = False,
+    ) -> bool:
+        """Set the TTL of the record with this `id`, counted from the commit. Returns whether it will be set.
+
+        `ex`, `px`, `nx`, `xx`, `gt`, `lt` and the errors are the same as for `Transaction.expire`.
+        """
+        return bool(self._source.expire(self._codec.key_of(id), ex=ex, px=px, nx=nx, xx=xx, gt=gt, lt=lt))
+
     def delete(self, id: str) -> None:
         """Delete the record with this `id` on commit, if it exists."""
         self._source.delete(self._codec.key_of(id))
@@ -155,7 +183,7 @@ class TransactionRecords[M](WritableRecords[M]):
         Raises:
             KeyError: the record does not exist.
             InvalidArgument: the stored value or the function's result does not fit the model, or the function has
-                replaced a list element that has unknown fields. Modify such an element in place.
+                changed an attribute that is not stored, or replaced a list element that has unknown fields.
         """
         if not callable(function):
             raise refuse("function", f"expected a function that returns the new record, not {type(function).__name__}")
