@@ -11,6 +11,7 @@ from tests.unit.store.offering_leader import Leader
 from tenure._api.codec import UNDECIDED, pin
 from tenure._api.cross_group.read_sets import ReadSet, claim_wait_command
 from tenure._api.cross_group.read_validation import validate_locally
+from tenure._api.retries import mark_as_retry
 from tenure._redis.codec import encode
 from tenure._sandbox.native_store import CompiledMachine
 from tenure._store import deduplication, locks, transaction
@@ -303,6 +304,24 @@ def test_malformed_step_leaves_no_claim_without_a_part(step, tail, has_id):
 
 def forwarded_increment(number: int, lane: int) -> bytes:
     return deduplication.encode(7, deduplication.in_lane(number, lane), 0, encode([b"INCR", b"k"]))
+
+
+def test_forwarded_command_frees_its_lane_before_its_follower_gives_up():
+    group = Group()
+    group.prepare()
+    at_claim = group.offer(forwarded_increment(1, lane=1))
+    behind = group.offer(deduplication.encode(7, deduplication.in_lane(2, 1), 0, encode([b"SET", b"free", b"v"])))
+    local = group.command("GET k", lane=2)
+    for _ in range(39):
+        group.advance(100)
+    assert group.answers.keys().isdisjoint([at_claim, behind])
+    group.advance(100)
+    assert (group.answers[at_claim][:9], group.answers[behind]) == (b"-TRYAGAIN", b"+OK\r\n")
+    assert local not in group.answers  # its own member cancels it
+    with pytest.raises(ValueError, match="evaluating"):  # a refusal would not be final, so there is no answer
+        group.offer(mark_as_retry(forwarded_increment(3, lane=1)))
+    group.finish(commits=False)
+    assert group.reply("EXISTS k") == b":0\r\n"
 
 
 @pytest.mark.speed
