@@ -1,4 +1,4 @@
-"""Measures asyncio calls and uncontended locks over `tenure.connect`.
+"""Measures asyncio calls, uncontended locks, and writes beside listings over `tenure.connect`.
 
 The member runs in a separate process. Measurements are interleaved, and report wall time and client CPU time.
 """
@@ -23,7 +23,14 @@ with tenure.open(sys.argv[1], redis="127.0.0.1:0") as store:
     print(store.engine.redis_address, flush=True)
     sys.stdin.read()
 """
-READS, WRITES = 200, 10  # operations per round
+LISTER = """
+import sys, tenure
+store = tenure.connect(sys.argv[1])
+while True:
+    print(sum(1 for _ in store.items(sys.argv[2])), flush=True)
+"""
+READS, WRITES, CALLS_AT_ONCE = 200, 10, 50  # operations per round
+LISTED_KEYS = 2000  # of 10 kB each
 
 
 def blocking(call: Callable[[], object], count: int) -> Callable[[], Awaitable[int]]:
@@ -60,6 +67,40 @@ async def compare(
     )
 
 
+def write_rate_beside_a_listing(store: tenure.Store, address: str, prefix: str, seconds: float) -> float:
+    """Return the writes per second under "listed/", while another process keeps listing `prefix`."""
+    with subprocess.Popen([sys.executable, "-c", LISTER, address, prefix], stdout=subprocess.PIPE) as lister:
+        assert lister.stdout is not None
+        lister.stdout.readline()
+        count, until = 0, time.monotonic() + seconds
+        while not count or time.monotonic() < until:
+            count += 1
+            store[f"listed/{7 * count % LISTED_KEYS}"] = bytes(10_000)
+        assert lister.poll() is None, "a listing has failed"
+        lister.kill()
+    return count / seconds
+
+
+def compare_writers(store: tenure.Store, address: str, turns: int) -> None:
+    prefixes = ("listed/", "other/")
+    for prefix in prefixes:
+        store.set_many({f"{prefix}{number}": bytes(10_000) for number in range(LISTED_KEYS)})
+    rounds = [
+        [write_rate_beside_a_listing(store, address, prefix, turns / 100) for prefix in prefixes]
+        for _ in range(1 + turns // 25)
+    ]
+    same, other = map(median, zip(*rounds, strict=True))
+    name = "writes beside a listing, against another's"
+    print(f"{name:44} {same / other:5.2f} times  goal 0.65 or more  {same:.0f} against {other:.0f} a second")
+
+
+def at_once(call: Callable[[], Awaitable[object]]) -> Callable[[], Awaitable[int]]:
+    async def gather() -> int:
+        return len(await asyncio.gather(*(call() for _ in range(CALLS_AT_ONCE))))
+
+    return gather
+
+
 async def measure(address: str, turns: int) -> None:
     with tenure.connect(address) as store:
         store["k"] = bytes(100)
@@ -73,6 +114,13 @@ async def measure(address: str, turns: int) -> None:
         await compare("a free lock, against one write", blocking(take_and_release, WRITES), write, 2.2, turns)
         get = awaited(lambda: aio.get("k"), READS)
         await compare("await aio.get, against get", get, blocking(lambda: store.get("k"), READS), 1.5, turns)
+
+        async def read_four() -> list[bytes | None]:
+            return [await aio.get(key) for key in "abcd"]
+
+        run = at_once(lambda: aio.run(lambda transaction: [transaction.get(key) for key in "abcd"]))
+        await compare("50 of aio.run, against four awaited reads", run, at_once(read_four), 6, turns)
+        compare_writers(store, address, turns)
         async with redis.asyncio.Redis.from_url(f"redis://{address}") as other:
             await compare("await aio.get, against redis.asyncio", get, awaited(lambda: other.get("k"), READS), 1, turns)
 

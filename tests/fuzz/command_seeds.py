@@ -6,6 +6,7 @@ chooses other sizes. Requests are inline, since a mutation of an array mostly br
 
 import struct
 
+from tenure._api import pins
 from tenure._api.codec_python import pack
 from tenure._api.cross_group.turn_ranges import TurnRanges, turn_name
 from tenure._dev.redis_driver import RedisDriver
@@ -146,6 +147,7 @@ def restores() -> dict[str, list[bytes]]:
 def own_clients() -> dict[str, list[bytes]]:
     write = transaction.encode(0, 0, {b"k": False}, [(b"a", b"c", 0)], {b"k": (b"v", 100), b"j": None})
     read_set = transaction.encode(0, 0, {}, [], {})
+    pinned_reads = transaction.encode(0, 3, {}, [], {})
     numbered = array(b"TENURE.CALL", deduplication.encode(7, 1, 1, codec.encode([b"INCR", b"n"])))
     take, renew, release = (locks.encode(kind, b"name", 5, 100, 0, b"note") for kind in (1, 2, 3))
     announce, extend, withdraw = (locks.encode(kind, b"\0key:k", 5, 100, 0, b"note", b"v") for kind in (1, 2, 3))
@@ -198,6 +200,15 @@ def own_clients() -> dict[str, list[bytes]]:
             *inline("DEL a; RPUSH l e"),
             array(b"TENURE.LOOK", read_set, b"a", b"l"),
         ],
+        **{
+            f"pins-{location}": [
+                *inline("MSET a 1 b 2; SET c 3 PX 5; + 9 TIME"),
+                array(b"TENURE.READ", read_set + pins.REQUEST.pack(0, 1, 3, 2, location), b"a", b"", b"t", b"1"),
+                *inline("DEL a"),
+                array(b"TENURE.LOOK", pinned_reads + pins.REQUEST.pack(1, 1, 1, 1, location), b"a"),
+            ]
+            for location in (pins.PIN_ON_MEMBER, pins.PIN_ON_LEADER)
+        },
         "transaction": [array(b"TENURE.CALL", write), array(b"TENURE.READ", read_set, b"a", b"", b"+", b"9")],
         "repetition": [numbered, numbered, *inline("+ 1 COLLECT; + 999999 COLLECT")],
         "locks": [

@@ -64,6 +64,13 @@ def test_mirrors_and_settings_follow_groups_through_failovers_and_restores(simul
     assert min(counts["restores"], counts["changes mirrored"], counts["mirrors compared"]) > 0
 
 
+@pytest.mark.long(keep=1)
+@pytest.mark.parametrize("seeds", [range(1, 2), range(2, 20)], ids=str)
+def test_readers_over_connections_see_one_state_with_or_without_their_pins(simulation, seeds):
+    counts = expect_no_failure(run_cases([simulation], [Case("pins", seed) for seed in seeds])).counts
+    assert min(counts["readers checked"], counts["pins dropped early"]) > 0
+
+
 def test_undone_deployment_keeps_what_callers_were_told(simulation):
     assert expect_no_failure(run_cases([simulation], [Case("deployments", 1)])).counts["calls that succeeded"] >= 5
 

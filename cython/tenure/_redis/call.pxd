@@ -70,7 +70,7 @@ cdef struct Call:
     const Key* arguments        # the first is the command name
     uint32_t count
     Store* store                # null if the call is a read
-    const Store* read_store     # for a read: the store that `root` belongs to, or null. Only its journal may be used.
+    const Store* read_store     # for a read: the store that `root` belongs to, or null. Only for its journal and pins.
     const char* base            # the base address of the state's space
     const Root* root            # the state that is read
     uint32_t database

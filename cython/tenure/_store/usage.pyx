@@ -65,12 +65,13 @@ def lasting_bytes_of(KeyValueMachine machine not None) -> int:
     """Return the memory use that decides whether writes are refused.
 
     For a store that evicts, the result excludes the evictable keys, and the older states that snapshots keep. But once the
-    memory in use exceeds `hard_memory_limit`, all of that memory counts.
+    memory in use exceeds `hard_memory_limit`, all of that memory counts. Clients' pins never count.
     """
     cdef CommittedMemory state = read_committed_memory(machine)
     cdef uint64_t used = bytes_in_use(machine.store)
     cdef uint64_t former = max(load(&machine.store.bytes_when_limited, RELAXED), state.bytes)  # relaxed: a statistic
-    if not state.eviction_enabled or used > hard_memory_limit(state.limit, former):
+    cdef bint has_pins = load(&machine.store.pins.may_retain, RELAXED)      # relaxed: a statistic
+    if not (state.eviction_enabled or has_pins) or used > hard_memory_limit(state.limit, former):
         return used
     return min(state.bytes - state.evictable_bytes, used)
 
@@ -78,3 +79,8 @@ def lasting_bytes_of(KeyValueMachine machine not None) -> int:
 def evicted_keys_of(KeyValueMachine machine not None) -> int:
     """How many keys this member has evicted as the leader."""
     return load(&machine.store.evicted_keys, RELAXED)       # relaxed: a statistic
+
+
+def pins_of(KeyValueMachine machine not None) -> tuple[int, int]:
+    """Return how many states are pinned for clients, and how many pins have been dropped before their time."""
+    return load(&machine.store.pins.count, RELAXED), load(&machine.store.pins.dropped, RELAXED)     # relaxed: statistics

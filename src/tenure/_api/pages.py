@@ -20,12 +20,10 @@ lazy from tenure._api.views import PinnedState
 type Page = list[tuple[bytes, bytes]]
 
 
-def list_pairs(
-    state: PinnedState, bounds: Bounds, reverse: bool, limit: int | None, values: bool, eager: bool = False
-) -> Pairs:
+def list_pairs(state: PinnedState, bounds: Bounds, reverse: bool, limit: int | None, values: bool) -> Pairs:
     """List at most `limit` pairs of one state. See `Pages` for the arguments."""
     if type(state) is not pin:
-        return pairs_of(Pages(state, bounds, reverse, limit, values, eager), [])
+        return pairs_of(Pages(state, bounds, reverse, limit, values), [])
     # Most listings fit in one page. For those, preparing the later pages would take longer than reading the first.
     first, end = bounds
     size = FIRST_PAGE if limit is None or limit > FIRST_PAGE else limit
@@ -36,18 +34,11 @@ def list_pairs(
 
 
 def list_states(
-    groups: Groups,
-    states: list[PinnedState],
-    bounds: Bounds,
-    reverse: bool,
-    limit: int | None,
-    values: bool,
-    *,
-    eager: bool = False,
+    groups: Groups, states: list[PinnedState], bounds: Bounds, reverse: bool, limit: int | None, values: bool
 ) -> Pairs:
     """Like `list_pairs`, with one state for each group."""
     if len(states) == 1:
-        return list_pairs(states[0], bounds, reverse, limit, values, eager)
+        return list_pairs(states[0], bounds, reverse, limit, values)
     first, end = bounds
     size = FIRST_PAGE if limit is None or limit > FIRST_PAGE else limit
     pages: list[Page] = []
@@ -55,7 +46,7 @@ def list_states(
     for state in states:
         page: Page = []
         if type(state) is not pin:
-            rests[len(pages)] = Pages(state, bounds, reverse, limit, values, eager)
+            rests[len(pages)] = Pages(state, bounds, reverse, limit, values)
         else:
             page, more = state.page(first, end, reverse, size, 0, values)
             if more is not None and len(page) != limit:
@@ -132,27 +123,20 @@ def pairs_of(pages: Iterator[Page], first_page: Page) -> Pairs:
 class Pages:
     """An iterator over the pages of a range in one state, with at most `limit` pairs in all. A page may be empty.
 
-    The first page is small, in case the caller stops early. Without a replica, `eager` makes it a full one. If `values`
-    is false, the values may be empty.
+    The first page is small, in case the caller stops early. If `values` is false, the values may be empty.
     """
 
     __slots__ = ("_extra", "_is_remote", "_limit", "_rest", "_reverse", "_size", "_state", "_values")
 
-    def __init__(
-        self, state: PinnedState, bounds: Bounds, reverse: bool, limit: int | None, values: bool, eager: bool = False
-    ) -> None:
+    def __init__(self, state: PinnedState, bounds: Bounds, reverse: bool, limit: int | None, values: bool) -> None:
         self._state, self._reverse, self._limit, self._values = state, reverse, limit, values
         self._rest: Bounds | None = bounds
         self._is_remote = type(state) is not pin and getattr(state, "is_remote", False)
-        self._size = FULL_PAGE if eager and self._is_remote else FIRST_PAGE
+        self._size = FIRST_PAGE
         self._extra = 0
 
     def __iter__(self) -> Self:
         return self
-
-    def has_ended(self) -> bool:
-        """Whether there is no further page."""
-        return self._rest is None or self._limit == 0
 
     def __next__(self) -> Page:
         if self._rest is None or (limit := self._limit) == 0:

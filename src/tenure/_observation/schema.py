@@ -229,6 +229,7 @@ class MemberDetails(ServiceSummary, total=False):
     store: StoreMemory
     disk: Disk
     evicted_keys: int
+    pins: dict[str, int]  # "kept" for clients now, and "dropped" early so far
     certificates: dict[str, float]  # when each file expires, in Unix time
     state_hash: str  # equal on members that have applied the same entries
     data_version: int  # the store's version

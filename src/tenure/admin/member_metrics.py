@@ -168,6 +168,10 @@ def resource_metrics(report: MemberStatus) -> Iterator[Family]:
     if "evicted_keys" in report:
         meaning = "keys that this member evicted as the leader of any group"
         yield scalar_metric("store_evicted_keys_total", "counter", meaning, report["evicted_keys"])
+    if pins := report.get("pins"):
+        yield scalar_metric("store_pins", "gauge", "old states that are kept for clients' reads", pins["kept"])
+        meaning = "pins that were dropped early, for lack of memory or because there were 256"
+        yield scalar_metric("store_dropped_pins_total", "counter", meaning, pins["dropped"])
     for name, value in sizes_of(report.get("disk", {})):
         yield scalar_metric(f"disk_{name}", "gauge", DISK_HELP[name], value)
     if expiries := report.get("certificates"):

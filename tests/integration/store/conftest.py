@@ -2,11 +2,14 @@
 
 import asyncio
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from tests.harness.product_timeouts import long_grace_for_locks  # noqa: F401 - a fixture
 from tests.integration.store.awaited import Awaited
 from tests.integration.store.ways import WAYS, shared_groups
+
+from tenure._api.checked_state import CheckedState
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -42,3 +45,10 @@ def plain(opened):
 def store(request, plain):
     with asyncio.Runner() as runner:
         yield plain if request.param == "blocking" else Awaited(plain.aio, runner.get_loop())
+
+
+@pytest.fixture
+def without_pins():
+    """Put readers without a copy into the same position as after their member has dropped their pin."""
+    with mock.patch.object(CheckedState, "pin") as pin:
+        yield pin

@@ -16,7 +16,7 @@ from tests.integration.store.redis_collections import add_collection
 from tests.integration.store.ways import WAYS, attached, connection, plain_sandbox
 
 import tenure
-from tenure._api.checked_state import CheckedState
+from tenure._api import checked_state, read_ahead
 from tenure._api.pages import Pages
 from tenure._api.reads import PinningBackend
 from tenure.errors import Timeout
@@ -228,9 +228,7 @@ def test_limited_listing_over_a_connection_skips_collections_in_few_round_trips(
             add_collection(store, b"a%d" % number)
         store.set_many({"b": b"1", "c": b"2"})
         for source in (store, Awaited(store.aio, runner.get_loop())):
-            with mock.patch.object(
-                CheckedState, "_parse_page", autospec=True, side_effect=CheckedState._parse_page
-            ) as pages:
+            with mock.patch.object(read_ahead, "parse_page", side_effect=read_ahead.parse_page) as pages:
                 assert list(source.items(limit=1)) == [(b"b", b"1")]
             assert pages.call_count == 4
 
@@ -252,13 +250,13 @@ async def collect(listing):
 
 def page_sizes(call):
     """Return the number of pairs in each page that `call` fetches, and the total size of their values."""
-    pages, parse = [], CheckedState._parse_page
+    pages, parse = [], checked_state.parse_page
 
     def record(*arguments):
         pages.append((parsed := parse(*arguments))[0])
         return parsed
 
-    with mock.patch.object(CheckedState, "_parse_page", record):
+    with mock.patch.object(checked_state, "parse_page", record), mock.patch.object(read_ahead, "parse_page", record):
         call()
     return [len(page) for page in pages], sum(len(value) for page in pages for _, value in page)
 

@@ -1,5 +1,6 @@
-"""Without a local copy, a listing reads ahead, so that a loop can change the keys that it lists."""
+"""Without a local copy, snapshots, listings and retried reads keep their state, because the member pins it."""
 
+import asyncio
 import contextlib
 import itertools
 from unittest import mock
@@ -8,16 +9,16 @@ import pytest
 from tests.integration.store.ways import CONNECTED, WAYS
 
 from tenure._api import read_ahead
-from tenure._api.pages import Pages
+from tenure._api.checked_state import MAX_FULL_READ_SET
 from tenure._api.turns import Turns
 from tenure.errors import Conflict
 
 # In every group, these need more than one reply of 1 MiB.
 PAIRS = {b"usage/%02d" % number: bytes(100_000) for number in range(60)}
-FIRST = min(PAIRS)
+FIRST, LAST = min(PAIRS), max(PAIRS)
 
 
-@pytest.fixture(scope="module", params=CONNECTED)
+@pytest.fixture(scope="module", params=[*CONNECTED, "attached without mapping"])
 def way(request):
     return WAYS[request.param]
 
@@ -28,33 +29,40 @@ def store(plain):
     return plain
 
 
+@pytest.fixture
+def one_group(plain):
+    return plain.of("{a}") if len(plain._groups.backends) > 1 else plain
+
+
+@pytest.fixture
+def no_turns():
+    with mock.patch.object(Turns, "record_conflict", side_effect=AssertionError("a reader has taken a turn")):
+        yield
+
+
 @contextlib.contextmanager
-def spoiling(store, times):
-    """Change the first key after the first page of each of the first attempts. Yields the covers of the turns."""
-    next_page, record_conflict = Pages.__next__, Turns.record_conflict
-    begun, covers = [], []
+def writing_after_pages(store, times):
+    """Rewrite the first key after the first page of each of the first attempts, once its instant is chosen."""
+    begin_scans, left = read_ahead.begin_scans, [times]
 
-    def read_and_change(pages):
-        page = next_page(pages)
-        if pages not in begun and len(begun) < times:
-            begun.append(pages)
+    async def begin_and_write(*arguments):
+        scans = await begin_scans(*arguments)
+        if left[0] > 0:
+            left[0] -= 1
             store[FIRST] = PAIRS[FIRST]
-        return page
+        return scans
 
-    def note_cover(turns, order, reads, *rest):
-        covers.extend(bounds for group_reads in reads.values() for bounds in group_reads.ranges)
-        record_conflict(turns, order, reads, *rest)
+    with mock.patch.object(read_ahead, "begin_scans", begin_and_write):
+        yield left
 
-    with (
-        mock.patch.object(Pages, "__next__", read_and_change),
-        mock.patch.object(Turns, "record_conflict", note_cover),
-        mock.patch.object(Turns, "take"),  # the write above would wait for its own listing's turn
-    ):
-        yield covers
+
+async def collect(listing):
+    return {key: value async for key, value in listing}
 
 
 @pytest.mark.parametrize("limit", [None, 55])
-def test_loop_can_change_the_keys_that_it_lists(store, limit):
+@pytest.mark.usefixtures("without_pins")
+def test_loop_can_change_the_keys_that_it_lists_even_without_a_pin(store, limit):
     listed = []
     for key, value in store.items("usage/", limit=limit):
         store[key] = b""
@@ -62,28 +70,83 @@ def test_loop_can_change_the_keys_that_it_lists(store, limit):
     assert listed == list(PAIRS.items())[:limit]
 
 
-def test_larger_listing_streams_and_conflicts_only_with_writes_to_earlier_pages(store, monkeypatch):
+@pytest.mark.usefixtures("no_turns")
+@pytest.mark.parametrize("reverse", [False, True])
+def test_listing_beyond_its_read_ahead_shows_its_first_instant(store, monkeypatch, reverse):
     monkeypatch.setattr(read_ahead, "READ_AHEAD_BYTES", 1)
-    listing = store.items("usage/")
-    store[max(PAIRS)] = b"new"
-    assert dict(listing) == PAIRS | {max(PAIRS): b"new"}
-    listing = store.items("usage/")
-    store[FIRST] = b"new"
-    with pytest.raises(Conflict):
-        list(listing)
+    listing = store.items("usage/", reverse=reverse)
+    for key in (FIRST, LAST, b"usage/30 and a half"):
+        store[key] = b"new"
+    store.delete("usage/31")
+    assert list(listing) == sorted(PAIRS.items(), reverse=reverse)
 
 
-@pytest.mark.parametrize(("times", "takes_turn"), [(1, False), (3, True)])
-def test_listing_starts_over_after_a_write_and_then_takes_a_turn_for_its_range(store, times, takes_turn):
-    with spoiling(store, times) as covers:
-        listing = store.items("usage/")
-    assert (dict(listing), set(covers)) == (PAIRS, {(b"usage/", b"usage0")} if takes_turn else set())
+@pytest.mark.usefixtures("no_turns")
+def test_listing_needs_one_attempt_beside_writes(store):
+    with writing_after_pages(store, 10) as left:
+        assert dict(store.items("usage/")) == asyncio.run(collect(store.aio.items("usage/"))) == PAIRS
+    assert left == [8]
 
 
-def test_listing_that_cannot_read_ahead_yields_its_first_keys_and_never_holds_back_other_ranges(store):
-    with spoiling(store, 100) as covers:
+@pytest.mark.usefixtures("no_turns", "without_pins")
+def test_listing_that_has_lost_its_pin_starts_again_twice(store):
+    with writing_after_pages(store, 2):
+        assert dict(store.items("usage/")) == PAIRS
+    with writing_after_pages(store, 2):
+        assert asyncio.run(collect(store.aio.items("usage/"))) == PAIRS
+    with writing_after_pages(store, 3), pytest.raises(Conflict):
+        asyncio.run(collect(store.aio.items("usage/")))
+    with writing_after_pages(store, 3):
         listing = store.items("usage/")
     assert list(itertools.islice(listing, 5)) == list(PAIRS.items())[:5]
-    with pytest.raises(Conflict):
+    with pytest.raises(Conflict, match="retry the listing"):
         list(listing)
-    assert set(covers) == {(b"usage/", b"usage0")}
+
+
+def test_listing_of_sessions_finishes_while_they_expire(store):
+    with store.transaction() as transaction:
+        for number in range(300):
+            transaction.set(b"usage/00/%d" % number, b"", px=1 + 2 * number)
+    while len(listed := dict(store.items("usage/"))) > len(PAIRS):
+        assert listed.items() >= PAIRS.items()
+    assert listed == PAIRS
+
+
+@pytest.mark.parametrize("earlier_reads", [1, MAX_FULL_READ_SET + 10])
+def test_snapshot_shows_the_state_of_its_first_read(one_group, earlier_reads):
+    one_group.set_many({"{a}changed": b"old", "{a}deleted": b"old"})
+    one_group.set("{a}mortal", b"old", ex=1000)
+    with one_group.snapshot() as snapshot:
+        assert not any(snapshot.get(b"{a}%d" % number) for number in range(earlier_reads))
+        version = snapshot.version
+        one_group.set_many({"{a}0": b"new", "{a}changed": b"new", "{a}added": b"new", "{a}mortal": b"new"})
+        one_group.delete("{a}deleted")
+        assert snapshot["{a}changed"] == b"old"
+        assert snapshot.get_many(["{a}0", "{a}deleted", "{a}added"]) == [None, b"old", None]
+        assert 0 < snapshot.ttl("{a}mortal") <= 1000
+        assert list(snapshot.keys("{a}")) == [b"{a}changed", b"{a}deleted", b"{a}mortal"]
+        assert snapshot.version == version
+
+
+@pytest.mark.usefixtures("no_turns")
+@pytest.mark.parametrize("face", ["blocking", "asyncio"])
+def test_run_that_only_reads_needs_two_attempts_and_no_turn(plain, face):
+    numbers = itertools.count(1)
+
+    def read_both(transaction):
+        first = transaction.get("{a}first")
+        plain.set_many(dict.fromkeys(["{a}first", "{a}second"], b"%d" % next(numbers)))
+        return first, transaction.get("{a}second")
+
+    assert (plain.run(read_both) if face == "blocking" else asyncio.run(plain.aio.run(read_both))) == (b"1", b"1")
+
+
+def test_writer_reads_the_newest_value_and_pins_nothing(plain, without_pins):
+    def copy(transaction):
+        attempts.append(transaction.get("{a}other"))
+        plain["{a}hot"] = b"late"
+        transaction["{a}copy"] = transaction["{a}hot"]
+
+    attempts = []
+    plain.run(copy)
+    assert (len(attempts), plain["{a}copy"], without_pins.call_count) == (1, b"late", 0)

@@ -102,6 +102,7 @@ def test_reading_takes_three_round_trips(store, keys):
 
 @only(*CONNECTED)
 @pytest.mark.parametrize("keys", [KEYS[:9], [*KEYS[:9], MISSING]])
+@pytest.mark.usefixtures("without_pins")
 def test_write_during_the_read_is_not_mixed_with_older_values(store, keys):
     changes = iter([{KEYS[0]: b"2", KEYS[50]: b"2"}])
     with after_each_mget(lambda: store.set_many(next(changes, {"other": b""}))), store.snapshot() as snapshot:
@@ -109,6 +110,7 @@ def test_write_during_the_read_is_not_mixed_with_older_values(store, keys):
 
 
 @only(*CONNECTED)
+@pytest.mark.usefixtures("without_pins")
 def test_keys_that_change_during_every_batch_are_read_one_by_one(store):
     with after_each_mget(lambda: store.increment(KEYS[0])), store.snapshot() as snapshot:
         assert snapshot.get_many(KEYS[:9])[0] == store[KEYS[0]]
@@ -116,6 +118,7 @@ def test_keys_that_change_during_every_batch_are_read_one_by_one(store):
 
 @only(*CONNECTED)
 @pytest.mark.parametrize("change", [lambda store: store.delete(KEYS[0]), lambda store: store.increment(KEYS[0])])
+@pytest.mark.usefixtures("without_pins")
 def test_change_to_an_earlier_read_is_never_shown(store, change):
     with store.snapshot() as snapshot:
         assert snapshot[KEYS[0]] == b"1"
@@ -126,6 +129,7 @@ def test_change_to_an_earlier_read_is_never_shown(store, change):
 
 
 @only(*CONNECTED)
+@pytest.mark.usefixtures("without_pins")
 def test_keys_that_are_newer_than_a_version_that_was_read_conflict(store):
     with store.snapshot() as snapshot:
         assert snapshot.version

@@ -24,7 +24,7 @@ def report_result() -> None:
 
 def main() -> None:
     interpreter.separate_nodes()  # before the searches import the rest of tenure
-    from tests.virtual_time.driver import commit_run, deployments, mirror_run, random_run
+    from tests.virtual_time.driver import commit_run, connection_runs, deployments, mirror_run, random_run
     from tests.virtual_time.driver.bystanders import scenarios
     from tests.virtual_time.driver.replacements import episodes
     from tests.virtual_time.driver.steps import procedures
@@ -35,6 +35,7 @@ def main() -> None:
         "commits": commit_run.run,
         "bystanders": scenarios.run,
         "mirrors": mirror_run.run,
+        "pins": connection_runs.run_pins,
         "steps": procedures.run,
         "deployments": deployments.run,
     }

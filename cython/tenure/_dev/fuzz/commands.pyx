@@ -179,6 +179,7 @@ cdef const char* execute(CommandRun* run) noexcept nogil:
     c.count = <uint32_t> run.arguments.size
     c.protocol = 3 if run.header.flags & OPTION_RESP3 else 2
     c.reply = &run.reply
+    c.read_store = run.pair.leader
     c.command = check_request(c.arguments, c.count, c.reply)
     if c.command != NULL:
         if c.command.run == NULL or is_slow(run, &c):       # commands without `run` need a connection

@@ -25,7 +25,8 @@ include "hyperloglogs.pyx"           # PFADD, PFCOUNT and PFMERGE
 include "introspection.pyx"          # OBJECT, MEMORY USAGE and TIME
 include "keys.pyx"                   # keys of any type
 include "many_sets.pyx"              # gathers the members of many sets
-include "own_clients.pyx"            # the TENURE.* commands
+include "own_clients.pyx"            # the TENURE.* commands for writes, locks and watches
+include "own_reads.pyx"              # TENURE.READ and TENURE.LOOK
 include "pubsub.pyx"                 # PUBLISH and SPUBLISH
 include "repetition.pyx"             # how the forwarder retries a command
 include "scans.pyx"                  # KEYS, RANDOMKEY and the SCAN family

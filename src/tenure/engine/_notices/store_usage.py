@@ -10,7 +10,7 @@ lazy from collections.abc import Container, Iterable
 
 from tenure._process.fork_gate import get_logger
 from tenure._store.machine import KeyValueMachine
-from tenure._store.usage import evicted_keys_of, lasting_bytes_of, memory_of
+from tenure._store.usage import evicted_keys_of, lasting_bytes_of, memory_of, pins_of
 from tenure.engine.protocol import Notice
 
 logger = get_logger("tenure.engine")
@@ -64,6 +64,12 @@ def fullest_store_usage(machines: Iterable[object]) -> StoreUse | None:
 def evicted_keys(machines: Iterable[object]) -> int:
     """Count the keys that this member has evicted as the leader of any group."""
     return sum(evicted_keys_of(machine) for machine in machines if isinstance(machine, KeyValueMachine))
+
+
+def pin_counts(machines: Iterable[object]) -> dict[str, int]:
+    """Count the states that this member has pinned for clients, and the pins that it has dropped early."""
+    counts = [pins_of(machine) for machine in machines if isinstance(machine, KeyValueMachine)]
+    return {"kept": sum(kept for kept, _ in counts), "dropped": sum(dropped for _, dropped in counts)}
 
 
 class StoreUsageMonitor:
