@@ -37,13 +37,14 @@ def opened(kind: str) -> contextlib.AbstractContextManager:
 
 
 @contextlib.contextmanager
-def embedded_groups() -> Iterator[tenure.KeyValue]:
-    member = {"cluster_id": "shop", "member_id": 1, "members": {1: "127.0.0.1:0"}, "groups": 3}
+def embedded_groups(count: int = 3) -> Iterator[tenure.KeyValue]:
+    member = {"cluster_id": "shop", "member_id": 1, "members": {1: "127.0.0.1:0"}, "groups": count}
     with (
         tempfile.TemporaryDirectory() as directory,
         NativeEngine(KeyValueMachine(), directory=directory, **member) as engine,
     ):
-        yield ShardedCoordinator.over(engine).kv
+        coordinator = ShardedCoordinator.over(engine)
+        yield coordinator.kv if count > 1 else coordinator.groups[0].kv
 
 
 @contextlib.contextmanager

@@ -37,6 +37,7 @@ ENDS = {
     "failover": r"leading keeper killed +pause +1 +\d",
     "fence": r"compiled ratio +\d",
     "grants": r"slow holder: \d+ of [1-9]",
+    "group_overhead": r"a snapshot with one get: .* times",
     "groups": r"GET: io_threads=2 / 0 +\d",
     "holds": r"ephemeral keys take \d+% of a core",
     "large_store": r"dict +\d",

@@ -105,3 +105,20 @@ def test_key_that_is_also_stored_in_another_group_has_its_owners_value(stores, i
     other[last] = b"own"
     other._groups.backends[0].send(commands.set(last, b"stray", None, None), None)
     assert items(prefix) == [(last.encode(), b"own")]
+
+
+def test_listing_of_a_tag_needs_only_its_group(stores, items):
+    store, tag = stores[0], f"{{{fresh_keys()[2]}}}"
+    store[tag + "apple"] = b"2"
+    with contextlib.ExitStack() as stack:
+        for group in (0, 2):  # it has no lease, and never answers
+            backend = store._groups.backends[group]
+            view = backend.view()
+            stack.enter_context(
+                mock.patch.object(backend, "view", lambda leased=False, view=view: None if leased else view)
+            )
+            for name in FENCES:
+                stack.enter_context(mock.patch.object(backend, name, side_effect=Timeout("no leader")))
+        assert items(tag) == [(f"{tag}apple".encode(), b"2")]
+        with pytest.raises(Timeout):
+            items(tag[1:])

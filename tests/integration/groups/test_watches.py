@@ -139,6 +139,55 @@ def test_cursor_that_lacks_a_groups_position_raises_compacted(stores):
         resumed.next(timeout=HANG_S)
 
 
+def test_watch_after_the_version_of_a_change_asks_for_its_place(stores):
+    (store, other), (prefix, *keys) = stores, fresh_keys()
+    with store.watch(prefix) as watch:
+        other[keys[0]] = b"first"
+        change = watch.next(timeout=HANG_S)
+    other[keys[0]] = b"second"
+    with store.watch(prefix, after=change.version) as resumed, pytest.raises(Compacted, match="pass its `place`"):
+        resumed.next(timeout=HANG_S)
+    with store.of(keys[0]).watch(after=change.version) as resumed:
+        assert resumed.next(timeout=HANG_S).value == b"second"
+
+
+def test_cursors_that_are_read_long_after_their_changes_were_taken_still_resume(stores):
+    (store, other), (prefix, *_) = stores, fresh_keys()
+    with store.watch(prefix) as watch:
+        for first in range(0, 250, 50):
+            other.set_many({f"{prefix}{number}": b"" for number in range(first, first + 50)})
+        changes = take(watch, 250)
+    for count in (1, 99, 101, 249):
+        with store.watch(prefix, after=changes[count - 1].place) as resumed:
+            rest = take(resumed, 250 - count)
+        assert sorted(change.key for change in rest) == sorted(change.key for change in changes[count:])
+
+
+@pytest.mark.parametrize("is_awaited", [False, True])
+@pytest.mark.parametrize("groups", [[1], [0, 2]], ids=["one group", "two groups"])
+def test_only_versions_from_after_a_commit_have_reached_its_made(stores, groups, is_awaited):
+    (store, _), (_, *keys), attempts = stores, fresh_keys(), []
+
+    def write(transaction):
+        attempts.append(transaction)
+        for group in groups:
+            transaction[keys[group]] = b"new"
+
+    before = store.snapshot().version
+    asyncio.run(store.aio.run(write)) if is_awaited else store.run(write)
+    made = attempts[-1].made
+    assert (before >= made, before < made, store.snapshot().version >= made) == (False, True, True)
+
+
+def test_watch_of_a_tag_begins_after_made(stores):
+    (store, _), key = stores, f"{{{fresh_keys()[0]}}}price"
+    with store.transaction() as transaction:
+        transaction[key] = b"3"
+    store[key] = b"4"
+    with store.watch(key, after=transaction.made) as watch:
+        assert watch.next(timeout=HANG_S).value == b"4"
+
+
 @pytest.mark.long
 def test_group_that_is_down_delays_only_its_own_keys(tmp_path):
     with ServedGroups(tmp_path, (1, 1)) as shop, shop.connect() as store:

@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from tests.harness.waiting import HANG_S
 
+from tenure._api.groups import group_of
 from tenure._store.reads.hash_slots import group_number
 from tenure.coordinator import Coordinator, ShardedCoordinator
 from tenure.coordinator.sharded import SLOTS, slot_of
@@ -227,6 +228,23 @@ def test_empty_oversized_or_duplicate_group_list_is_rejected(sharded):
 @given(st.binary() | st.text() | st.text("{}aé", max_size=40), st.just(SLOTS) | st.integers(1, SLOTS))
 def test_compiled_and_python_slot_hashes_agree(key, groups):
     assert group_number(key, groups) == slot_of(key) * groups // SLOTS
+
+
+@pytest.mark.parametrize(
+    ("key", "name"),
+    [
+        ("tenure:limit:60000:login/ann", "login/ann"),
+        ("tenure:limit:60000/29:a:b\n", "a:b\n"),
+        ("tenure:limit:60000:", ""),
+        ("tenure:schedule-request:nightly", "tenure:schedule:nightly"),
+        ("tenure:schedule:nightly", "tenure:schedule:nightly"),
+        ("tenure:limit:login", "tenure:limit:login"),
+        ("my:tenure:limit:1:x", "my:tenure:limit:1:x"),
+    ],
+)
+def test_keys_of_limits_and_schedules_belong_to_the_group_of_their_name(key, name):
+    assert group_of(key, SLOTS) == slot_of(name)
+    assert group_number(key, SLOTS) in {None, slot_of(name)}
 
 
 def test_other_key_types_are_converted_or_rejected(sharded):

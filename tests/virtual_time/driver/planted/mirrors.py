@@ -30,9 +30,9 @@ def forget_first_group(store_cursor, positions):
 
 
 @instead_of(watch, "new_subscription")
-def resume_at_any_cursor(new_subscription, *arguments):
+def resume_at_any_cursor(new_subscription, *arguments, **options):
     """After a restore, continue from the present."""
-    subscription = new_subscription(*arguments)
+    subscription = new_subscription(*arguments, **options)
     for part in subscription._parts.values():
         if (view := part.backend.view()) is not None and abs(view.version - part.position[0]) > 10**6:
             part.position = (view.version, part.position[1])

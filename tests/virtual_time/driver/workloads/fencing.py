@@ -8,10 +8,16 @@ from tests.virtual_time.driver.workloads.locks import Locks
 from tests.virtual_time.driver.world import SECOND, now
 
 from tenure import Config, errors
+from tenure._api.versions import group_versions
 
 # These holders make calls, so a waiter can spend its whole timeout in the queue, and meet an election only at the end.
 # A gentle run expects a call of ten seconds to outlast an election, so the waits are shorter.
 WAITS_S = (0.05, 0.5, 2, 5, 5)
+
+
+def own_version(made: int) -> int:
+    """Return the version of the one group that a commit has written, which can be compared with a token."""
+    return max(group_versions(made), default=made)
 
 
 async def try_acquire(client, lock, name: str) -> bool:
@@ -53,7 +59,7 @@ class FencedCommits(Locks):
             await client.sleep(client.random.choice([0.001, 0.02, 0.2]))
             if not (await client.call("run", write)).ok:
                 return
-            self.commits.append((holder.token, attempts[-1].made))
+            self.commits.append((holder.token, own_version(attempts[-1].made)))
             counts["fenced commits"] += 1
 
     def check(self, api) -> None:
@@ -101,7 +107,7 @@ class Tickets(FencedCommits):
             transaction[self.name] = b"%d" % token
 
         if (await client.call("run", write)).ok:
-            self.commits.append((token, attempts[-1].made))
+            self.commits.append((token, own_version(attempts[-1].made)))
             counts["commits with a ticket"] += 1
 
     async def renew(self, client, lock, token: int, ticket: str) -> None:
