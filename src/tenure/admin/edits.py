@@ -63,7 +63,7 @@ def request_extra_run(groups: Groups, request: Mapping[str, object], client: str
     wire.check_known_fields(request, "id")
     name = hex_field(request, "id")
     logger.info("%s requested a run of the schedule %r", client, name, extra={"event": "run_asked", "who": client})
-    if not request_run(backend_for_key(groups, RECORD_PREFIX + name), name, INSPECT_TIMEOUT_S):
+    if not request_run(backend_for_key(groups.whole or groups, RECORD_PREFIX + name), name, INSPECT_TIMEOUT_S):
         raise wire.HttpRefusal("no schedule has this name.", http_code="not_found")
     return {}
 
@@ -73,7 +73,7 @@ def cancel_extra_run(groups: Groups, request: Mapping[str, object], client: str)
     wire.check_known_fields(request, "id")
     name = hex_field(request, "id")
     logger.info("%s cancelled a run of the schedule %r", client, name, extra={"event": "run_cancelled", "who": client})
-    backend = backend_for_key(groups, RECORD_PREFIX + name)
+    backend = backend_for_key(groups.whole or groups, RECORD_PREFIX + name)
     if not outcome(backend.send(encode([b"DEL", REQUEST_PREFIX + name]), INSPECT_TIMEOUT_S)):
         raise wire.HttpRefusal("the run has already started, or was already cancelled.", http_code="conflict")
     return {}

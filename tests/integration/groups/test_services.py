@@ -1,5 +1,6 @@
 """Settings, schedules, metrics and Django on a store with several groups, declared as on one group."""
 
+import asyncio
 import contextlib
 import dataclasses
 import gc
@@ -12,6 +13,8 @@ from types import SimpleNamespace
 from unittest import mock
 
 import pytest
+from tests.harness.group_commands import run
+from tests.harness.served_groups import ServedGroups
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.admin.endpoints import ask
 from tests.integration.groups.conftest import ADMIN_TOKEN
@@ -136,6 +139,71 @@ def test_schedule_has_one_record_and_runs_once_with_and_without_of(stores, monke
     assert len(set(runs)) == 4
     assert min(job.last_run().due for job in jobs) >= max(runs)
     assert [group for group in groups if record in group] == [elsewhere if has_record else store.of(record)]
+
+
+def declare_in_each_group(store, view):
+    """Declare a schedule for each group through one group's `view`. Returns their names once they have records."""
+    records = [key_in(group, f"tenure:schedule:{fresh_keys()[0]}") for group in range(GROUPS)]
+    names = [record.removeprefix("tenure:schedule:") for record in records]
+    jobs = [view.every(3600, name=name)(lambda: None) for name in names]
+    wait_until(lambda: all(store.get_many(records)))
+    for job in jobs:
+        job.stop()
+    return names
+
+
+def scraped_schedules(store):
+    samples = [sample for family in Collector(store).collect() for sample in family.samples]
+    return {sample.labels["schedule"] for sample in samples if sample.name == "tenure_job_failing"}
+
+
+@pytest.mark.parametrize("group", [0, 1])
+def test_collector_and_page_of_one_group_have_the_schedules_declared_through_it(stores, monkeypatch, group):
+    monkeypatch.setattr("tenure._services.schedules.runner.SETTLING_S", 0)
+    names = declare_in_each_group(stores[0], view := stores[0].of(key_in(group, "control")))
+    wait_until(lambda: scraped_schedules(view) >= set(names))
+    with tenure.admin.serve(view, token=ADMIN_TOKEN) as endpoint:
+        for name in names:
+            (row,) = ask(endpoint, "/page/service", {"schedules": {"prefix": name}}, BEARER)[1]["schedules"]
+            assert ask(endpoint, "/page/run", {"id": row["id"]}, BEARER)[0] == 200
+            assert f"tenure:schedule-request:{name}" in stores[0]
+            assert stores[0].delete(f"tenure:schedule-request:{name}") == 1
+
+
+def test_every_listed_count_of_a_limit_can_be_read_and_deleted(stores):
+    (store, _), (prefix, *_) = stores, fresh_keys()
+    limits = [(prefix + "x" * length, {"per": 30 * 86400, "sliding": length % 2 == 1}) for length in range(12)]
+    for name, options in limits:
+        assert store.limit(name, 1, exact=True, **options)
+    listed = {key: value for key, value in store.items("tenure:limit:") if prefix.encode() in key}
+    assert len(listed) == len(limits)
+    assert {key: store[key] for key in listed} == {key: asyncio.run(store.aio.get(key)) for key in listed} == listed
+    assert store.get_many(list(listed)) == store.snapshot().get_many(listed) == list(listed.values())
+    assert store.run(lambda transaction: transaction.get_many(listed)) == list(listed.values())
+    assert all(key in store and store.ttl(key) > 0 for key in listed)
+    first, *rest = listed
+    assert (store.delete(first), store.delete(*rest)) == (1, len(rest))
+    assert all(store.limit(name, 1, exact=True, **options) for name, options in limits)
+
+
+@pytest.mark.long
+def test_group_that_is_down_holds_up_no_settings_and_no_schedules_of_the_others(tmp_path, monkeypatch):
+    monkeypatch.setattr("tenure._services.schedules.runner.SETTLING_S", 0)
+    prefix, (*keys, _) = setting_keys()
+    with ServedGroups(tmp_path, (1, 1, 1)) as shop, shop.connect() as store:
+        running = store.settings(prefix, model_of(prefix, keys, seen := []))
+        *names, lost = declare_in_each_group(store, view := store.of(keys[0]))
+        command = ("schedules", "--url", shop.file, "--of", keys[0], "--json", "--timeout", 3)
+        assert all(name in run(*command) for name in (*names, lost))
+        shop.kill(3)
+        store.set_many(dict.fromkeys(keys, b"7"))
+        wait_until(lambda: getattr(running, keys[0].removeprefix(prefix)) == 7)
+        with shop.connect() as worker:
+            assert getattr(worker.settings(prefix, model_of(prefix, keys, seen)), keys[1].removeprefix(prefix)) == 7
+        assert set(seen) == {(0, 0), (7, 7)}
+        wait_until(lambda: scraped_schedules(view) == set(names))
+        printed = run(*command)
+        assert all(text in printed for text in (*names, "the schedules in group 2 are missing"))
 
 
 def test_abandoned_store_and_its_views_are_freed_without_a_garbage_collection(shop):
