@@ -174,8 +174,8 @@ def test_transaction_with_a_tagged_listing_needs_no_other_group(stores):
     assert (store[first], middle, last) == (b"0", [], [])
 
 
-def test_later_page_over_connect_conflicts_instead_of_mixing_instants(shop, monkeypatch):
-    monkeypatch.setattr("tenure._api.read_ahead.READ_AHEAD_BYTES", 0)
+def test_later_page_over_connect_shows_the_instant_of_the_first(shop, monkeypatch):
+    monkeypatch.setattr("tenure._api.read_ahead.READ_AHEAD_BYTES", 1)
     prefix, first, _, last = fresh_keys()
     with shop.connect() as store:
         store[first] = b"old"
@@ -184,8 +184,7 @@ def test_later_page_over_connect_conflicts_instead_of_mixing_instants(shop, monk
         pairs = store.items(prefix)
         assert next(pairs) == (first.encode(), b"old")
         store[first] = store[filler[-1]] = b"new"
-        with pytest.raises(Conflict):
-            list(pairs)
+        assert dict(pairs) == dict.fromkeys(map(str.encode, filler), bytes(600_000))
         store.delete(*filler)
 
 

@@ -30,7 +30,6 @@ from tenure._remote.connection import Connection
 from tenure.admin.client import ask_status
 from tenure.errors import (
     Closed,
-    Conflict,
     CredentialsError,
     InvalidArgument,
     OutcomeUnknown,
@@ -109,7 +108,7 @@ def test_signal_handler_exception_interrupts_a_blocked_call(cluster, kv, handler
         assert kv.increment("after") == 1
 
 
-def test_remote_listings_are_complete_and_snapshots_detect_conflicts(kv):
+def test_remote_listings_are_complete_and_snapshots_keep_their_state(kv):
     kv.set_many({f"n/{number:04}": b"%d" % number for number in range(2500)})
     listing = list(kv.items("n/"))
     assert listing == [(b"n/%04d" % number, b"%d" % number) for number in range(2500)]
@@ -119,9 +118,8 @@ def test_remote_listings_are_complete_and_snapshots_detect_conflicts(kv):
         assert then["n/0001"] == b"1"
         kv.set("other", b"")
         assert then["n/0002"] == b"2"
-        kv.set("n/0001", b"changed")
-        with pytest.raises(Conflict):
-            then.get("n/0003")
+        kv.set_many({"n/0001": b"changed", "n/0003": b"changed"})
+        assert then["n/0003"] == b"3"
 
 
 def test_concurrent_remote_and_local_transactions_are_atomic(cluster, kv):
