@@ -11,7 +11,7 @@ from datetime import datetime, time, timezone
 from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
-from types import MethodType
+from types import FunctionType, MethodType
 from typing import Any, NamedTuple
 from zoneinfo import ZoneInfo
 lazy from collections.abc import Callable, Container, Iterator
@@ -101,6 +101,8 @@ def is_same(one: Any, other: Any) -> bool:
         return False
     if issubclass(kind, (datetime, time)):  # in the hour in which clocks change, `==` depends on the `tzinfo` object
         return bool(one.isoformat() == other.isoformat()) and zone_of(one) == zone_of(other)
+    if kind is FunctionType:  # a constructor may define one
+        one, other = ((each.__code__, each.__closure__, each.__defaults__) for each in (one, other))
     return repr(one) == repr(other) if kind in (Decimal, float) else kind in LOCKS or is_equal(one, other)
 
 
