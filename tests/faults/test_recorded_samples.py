@@ -5,7 +5,7 @@ strings with TTLs, every Redis type, stream groups, scripts, functions, users, a
 groups on one host, and a Python state machine's log. Never replace a sample.
 Later samples have other contents: see `test_recorded_services.py`, `test_recorded_caches.py`,
 `test_recorded_permits.py`, `test_recorded_classes.py`, `test_recorded_deployments.py`, `test_recorded_checks.py`,
-`test_recorded_jumps.py` and `test_recorded_commits.py`.
+`test_recorded_jumps.py`, `test_recorded_commits.py` and `test_recorded_prefixes.py`.
 """
 
 import os
