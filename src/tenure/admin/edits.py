@@ -9,7 +9,7 @@ lazy from collections.abc import Mapping
 from tenure._api.codec import encode
 from tenure._api.commands import outcome, seconds_until
 from tenure._api.lock_names import is_listed
-from tenure._observation.inspection import INTERNAL_DATABASE, inspect
+from tenure._observation.inspection import INTERNAL_DATABASE
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure._services.locks.revocation import MAX_TOKEN, revoke
@@ -17,15 +17,14 @@ from tenure._services.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
 from tenure._services.schedules.run_now import request_run
 from tenure.admin import wire
 from tenure.admin.contents import (
-    INSPECT_TIMEOUT_S,
     JSON_BOOLEANS,
     JSON_SPACE,
-    backend_for_key,
     flag_json,
     hex_field,
     number_field,
     text_field,
 )
+from tenure.admin.page_groups import INSPECT_TIMEOUT_S, backend_for_key, inspect_groups, require_group
 from tenure.errors import InvalidArgument
 lazy from tenure._api.groups import Groups
 
@@ -90,8 +89,11 @@ def revoke_lock(groups: Groups, request: Mapping[str, object], client: str) -> d
     logger.info(
         "%s asked to revoke token %d of %r", client, token, name, extra={"event": "revoke_asked", "who": client}
     )
-    for backend in groups.backends if is_listed(name) else ():
-        locks = inspect(backend, deadline).locks((name, name + b"\0"), 1)
+    inspection = inspect_groups(groups)
+    for backend, part in zip(groups.backends, inspection.parts, strict=True) if is_listed(name) else ():
+        locks = part.locks((name, name + b"\0"), 1)
         if any(held.token == token for _, held in locks) and revoke(backend, name, token, seconds_until(deadline)):
             return {}
+    for group in inspection.missing:  # the lock may be there
+        require_group(inspection, group)
     raise wire.HttpRefusal("that holder no longer has the lock, so nothing was revoked.", http_code="conflict")

@@ -16,9 +16,10 @@ from tenure.admin.client import ask_status
 from tenure.admin.group_rows import rows_of_member
 from tenure.admin.messages import format_headline, job_lines, notice_lines, problem_lines, unreachable_lines
 from tenure.admin.report import status_for
+from tenure.admin.store_summary import StoreSummaries, StoreSummary
 from tenure.admin.tls import client_tls
 from tenure.errors import TenureError
-lazy from tenure._observation.schema import Lapse, ObservedMember
+lazy from tenure._observation.schema import Lapse, MemberStatus, ObservedMember
 lazy from tenure.admin.control import MemberControl
 lazy from tenure.admin.report import MemberReport
 
@@ -31,6 +32,7 @@ STALE_AFTER_S = 5.0
 LEADER_CHANGE_CAUSES = ("leader_lost", "handed_over")  # causes of lease lapses that the new leader records
 FIELDS_WITH_NAMES = ("problems", "schedules")
 NO_ADDRESS_HINT = "Its admin address is not known. Open that member's own admin page to see its metrics."
+SILENT_MEMBERS_HINT = "no response from member {}: check the processes, the network and the settings file"
 
 
 class RemoteReport:
@@ -81,6 +83,7 @@ class GroupView:
         self._system_tls: ssl.SSLContext | None = None
         self._lock = threading.Lock()
         self._remotes: dict[str, RemoteReport] = {}
+        self._summaries = StoreSummaries()
 
     def current(self, *, shows_names: bool = False) -> dict[str, object]:
         """Return the group's members, problem descriptions and lease lapses for the page.
@@ -95,7 +98,13 @@ class GroupView:
                 members |= {member["id"]: member for member in self._control.members()["members"]}
         members[own_id]["report"] = own
         others = [member for id, member in members.items() if id != own_id]
-        remotes = self._refresh({member["admin"] for member in others if member["admin"]})
+        leaders = other_leaders(own)
+        remotes = self._refresh({*leaders.values(), *(member["admin"] for member in others if member["admin"])})
+        summary, silent_ids = StoreSummary(own, {}), []
+        if (other_groups := self._report._other_groups) is not None:
+            silent_ids = other_groups.silent_members()
+            with contextlib.suppress(TenureError):  # a member that has stopped still reports on itself
+                summary = self._summaries.current(self._report._page_groups(), shows_names=shows_names)
         silent, scheme = [], "https" if self._https else "http"
         for member in others:
             member["page"] = member["admin"] and f"{scheme}://{member['admin']}/"
@@ -118,15 +127,22 @@ class GroupView:
             for member in reports
             if member.get("failure")
         ]
-        notices = [f"reported by member {line}" for line in notice_lines(reports)]
+        answers = {id: remotes[address].latest() for id, address in leaders.items()}
+        elsewhere = [answer for id, answer in answers.items() if isinstance(answer, dict) and answer["member_id"] == id]
+        notices = [f"reported by member {line}" for line in notice_lines([*reports, *elsewhere])]
+        unlisted = [str(id) for id in silent_ids if id not in members]  # `unreachable_lines` covers this group
         return {
             "member_id": own_id,
             "members": [members[id] for id in sorted(members)],
             "groups": rows_of_member(own, {id: member.get("page") for id, member in members.items()}, scheme),
-            "headline": format_headline(own),
+            "missing_groups": list(summary.missing),
+            "silent_members": silent_ids,
+            "headline": format_headline(summary.service),
             "problems": [
-                *job_lines([own]),
-                *problem_lines([own], only_current=True),
+                *summary.missing_lines(),
+                *job_lines([summary.service]),
+                *problem_lines([summary.service], only_current=True),
+                *([SILENT_MEMBERS_HINT.format(", ".join(unlisted))] if unlisted else []),
                 *stopped,
                 *notices,
                 *unreachable_lines(reports),
@@ -153,6 +169,13 @@ class GroupView:
             return client_tls(config.authority_file)  # read each time, since the file may be replaced
         self._system_tls = self._system_tls or ssl.create_default_context()
         return self._system_tls
+
+
+def other_leaders(own: MemberStatus) -> dict[int, str]:
+    """Return the admin addresses of the leaders of groups in other processes, by member id."""
+    layout = own.get("layout")
+    groups = [group for number, group in enumerate(layout["groups"]) if number != layout["group"]] if layout else []
+    return {int(id): admin for group in groups for id, admin in group["admins"].items() if int(id) == group["leader"]}
 
 
 def merge_lapses(reports: list[ObservedMember]) -> list[Lapse]:

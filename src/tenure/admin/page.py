@@ -17,6 +17,7 @@ from tenure._observation.store_report import StoreReport
 from tenure.admin import contents, edits, values
 from tenure.admin.group_view import GroupView
 from tenure.admin.setting_edits import SettingEditor, read_current_setting
+from tenure.admin.store_summary import StoreSummaries
 from tenure.admin.store_view import store_view
 from tenure.admin.wire import HttpRefusal
 lazy from tenure._api.groups import Groups
@@ -59,7 +60,7 @@ class Page:
     ) -> None:
         self._report = report
         self._view: Callable[..., dict[str, object]] = (
-            partial(store_view, report)
+            partial(store_view, report, StoreSummaries())
             if isinstance(report, StoreReport)
             else GroupView(report, control, https=https).current
         )
@@ -155,7 +156,7 @@ class Page:
 
     def _stores(self) -> Groups:
         if not isinstance(self._report, StoreReport):
-            return self._report.stores
+            return self._report._page_groups()
         groups = self._report.store._groups
         groups.attach()
         return groups

@@ -1,19 +1,23 @@
 """The parts of `tenure serve` that are only needed when the member belongs to one group of a multi-group store."""
 
 import os
+import threading
 lazy import ssl
 
 from tenure._api.groups import slots_of
 from tenure._remote.group_map import GroupMap
 from tenure._remote.groups import GroupRemote, StoreIdentityCheck
 from tenure._remote.observer import Contact
-from tenure._remote.store import make_tls_context
+from tenure._remote.store import CALL_S, make_tls_context
+from tenure.admin.page_groups import WatchedGroups
 from tenure.cli.preferred_leader import PreferredLeader
 from tenure.config import refuse
 from tenure.engine._directory.conversion import is_fresh
 from tenure.engine._directory.share import Share
 from tenure.engine._network.addresses import parse_dial_address
 from tenure.engine._network.member_passwords import current
+from tenure.errors import CredentialsError
+lazy from tenure._api.backend import Backend
 lazy from tenure._configuration.groups import Layout
 lazy from tenure._configuration.settings_file import Settings
 lazy from tenure._observation import schema
@@ -24,6 +28,7 @@ lazy from tenure.engine.protocol import Engine
 __all__ = ["ServedGroup", "check_start"]
 
 MIN_ANSWER_TIMEOUT_S = 1.0
+FAILED_GROUP_ERROR = "this member can reach no leader of that group"
 FORWARDING_GRACE_S = 5.0  # extra time for a forwarded request, on top of the owning group's timeout
 
 
@@ -60,6 +65,34 @@ class PeerTlsContext:
         return cached[1]
 
 
+class GroupClients:
+    """Clients for all groups, with this member's current Redis password and authority. Thread-safe.
+
+    Attributes:
+        remotes: one client for each group. Empty until `renew` is called.
+    """
+
+    def __init__(self, addresses: list[dict[int, tuple[str, int]]], contact: Contact) -> None:
+        self.remotes: list[GroupRemote] = []
+        self._addresses, self._contact = addresses, contact
+        self._credentials: object = None  # those that `remotes` were created with
+        self._lock = threading.Lock()
+
+    def renew(self) -> list[GroupRemote]:
+        """Replace the clients if the credentials have changed. Returns the replaced ones, which the caller closes."""
+        contact = self._contact
+        password, tls = credentials = (contact.password and current(contact.password), contact.trust())
+        with self._lock:
+            if credentials == self._credentials:
+                return []
+            remotes = [GroupRemote([*group.values()], password, tls, CALL_S) for group in self._addresses]
+            identity_check = StoreIdentityCheck()
+            for number, remote in enumerate(remotes):
+                remote.assign_group(Share(number, len(remotes)), identity_check)
+            outdated, self.remotes, self._credentials = self.remotes, remotes, credentials
+        return outdated
+
+
 class ServedGroup:
     """Monitors all groups of the store until `close` is called.
 
@@ -78,30 +111,36 @@ class ServedGroup:
         self.map.start()
         preferred = [id for id, member in layout.members[layout.share.group].items() if member.preferred_leader]
         self._preferred = PreferredLeader(preferred[0]) if preferred else None
-        self._password = settings.redis_password
-        self._remotes: list[GroupRemote] = []
-        self._credentials: object = None  # those that `_remotes` were created with
+        # The page has clients of its own, so that its listings cannot delay the end of a transaction.
+        self._resolver_clients, self._page_clients = (GroupClients(self._addresses("redis"), contact) for _ in range(2))
 
     def close(self) -> None:
         """Stop monitoring, and close the connections to the other groups."""
         self.map.close()
-        for remote in self._remotes:
+        for remote in (*self._resolver_clients.remotes, *self._page_clients.remotes):
             remote.close()
 
     async def send(self, group: int, request: bytes, timeout_s: float) -> bytes:
         """Send a request to a group, as a client would. Called only on the background thread."""
-        password, tls = credentials = (self._password and current(self._password), self._peer_tls_context())
-        if credentials != self._credentials:
-            outdated, identity_check = self._remotes, StoreIdentityCheck()
-            self._credentials = credentials
-            self._remotes = [
-                GroupRemote([*each.values()], password, tls, timeout_s) for each in self._addresses("redis")
-            ]
-            for number, remote in enumerate(self._remotes):
-                remote.assign_group(Share(number, len(self._remotes)), identity_check)
-            for remote in outdated:
-                await remote.close_async()
-        return await self._remotes[group].send_async(request, timeout_s)
+        for outdated in self._resolver_clients.renew():
+            await outdated.close_async()
+        return await self._resolver_clients.remotes[group].send_async(request, timeout_s)
+
+    def page_groups(self, own: Backend) -> WatchedGroups:
+        """Return all groups for the admin page, with `own` for this member's group. Thread-safe."""
+        number, count = self._layout.share
+        others = [group for group in range(count) if group != number]
+        try:
+            for outdated in self._page_clients.renew():
+                outdated.close()
+        except (CredentialsError, OSError) as error:
+            return WatchedGroups([own] * count, dict.fromkeys(others, str(error)))
+        backends = [own if group == number else remote for group, remote in enumerate(self._page_clients.remotes)]
+        return WatchedGroups(backends, {group: FAILED_GROUP_ERROR for group in others if self.map.has_failed(group)})
+
+    def silent_members(self) -> list[int]:
+        """Return the members of all groups that are not responding."""
+        return self.map.silent_members()
 
     def tend_leadership(self, engine: Engine) -> None:
         """Hand leadership to the group's preferred leader if that is due. Call this several times a second."""

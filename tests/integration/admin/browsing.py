@@ -1,8 +1,13 @@
 """Helpers for operating the admin page in a browser. TENURE_PICTURES=FOLDER saves screenshots there."""
 
+import contextlib
 import os
+import shlex
 
 import pytest
+from tests.harness.processes import plain
+from tests.harness.skips import installed
+from tests.harness.waiting import HANG_S
 
 from .endpoints import TOKEN
 
@@ -13,6 +18,18 @@ MARKUP = "<img src=x onerror=alert(1)><b>bold</b>"
 def picture(page, name, selector):
     if folder := os.environ.get("TENURE_PICTURES"):
         page.locator(selector).screenshot(path=f"{folder}/admin-{name}.png", caret="initial")
+
+
+@contextlib.contextmanager
+def browser_on(machine, browser):
+    """Yield a tab of a browser that runs in a machine's network namespace."""
+    launcher = machine.root / "chromium"
+    launcher.write_text(f'#!/bin/sh\nexec {shlex.join([*machine.prefix, installed("chromium")])} "$@"\n')
+    launcher.chmod(0o700)
+    with browser.browser_type.launch(executable_path=launcher, args=["--no-proxy-server"], env=plain()) as remote:
+        page = remote.new_page(ignore_https_errors=True)
+        page.set_default_timeout(1000 * HANG_S)
+        yield page
 
 
 def enter(page, text):

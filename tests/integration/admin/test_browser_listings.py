@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import threading
 
 import pytest
@@ -55,9 +56,11 @@ def test_revocation_is_confirmed_if_the_next_holder_has_the_lock_at_once(page, s
     expect(row_of(page, "lock", "report")).not_to_contain_text(f"process {os.getpid()}")
     picture(page, "detached", "#locks")
     page.route("**/page/revoke", hand_over)
-    page.once("dialog", lambda dialog: dialog.accept())
+    questions = []
+    page.once("dialog", lambda dialog: (questions.append(dialog.message), dialog.accept()))
     press(page, "Revoke", "report")
     expect(page.locator("#lock-message")).to_have_text("report was revoked, and that holder no longer has it.")
+    assert re.search(r"stays taken until it expires in [\d.]+\smin, .* tenure revoke NAME \d+ --force", questions[0])
     expect(row_of(page, "lock", "report")).to_contain_text(f"process {os.getpid()}")
     successor.release()
 

@@ -5,16 +5,16 @@ import re
 import shlex
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.machines import machines
-from tests.harness.processes import plain
 from tests.harness.served_cluster import ServedCluster
-from tests.harness.skips import installed
 from tests.harness.timing import FAILOVER
-from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.waiting import wait_until
 
+import tenure.admin
 from tenure.admin.group_view import merge_lapses
 
-from .browsing import enter, expect
+from .browsing import browser_on, enter, expect, picture
 
 pytestmark = pytest.mark.uninstrumented
 
@@ -90,6 +90,31 @@ def test_scrolled_page_of_a_killed_leader_says_who_leads_now(page, tmp_path):
 
 
 @pytest.mark.long
+def test_page_of_a_learner_says_that_its_voters_have_died(page):
+    with LocalCluster(2) as cluster:
+        voter = cluster.leader_id()
+        cluster.engines[voter].demote(learner := 3 - voter)
+        with tenure.admin.serve(cluster.stores[learner]) as endpoint:
+            page.goto(f"http://127.0.0.1:{endpoint.port}/")
+            expect(page.locator("#members")).to_contain_text("learner, no vote")
+            expect(page.locator("#members")).to_contain_text("up to date")
+            cluster.kill(voter)
+            expect(page.locator("#summary .bad h2")).to_have_text(f"Member {learner} knows no leader")
+            expect(page.locator("#members")).to_contain_text("possibly out of date")
+            expect(page.locator("#lease-now")).to_contain_text("No lease")
+
+
+def test_page_whose_scripts_did_not_load_says_so(page, without_token):
+    page.route("**/page/keys.js", lambda request: request.abort(), times=1)
+    page.goto(f"http://127.0.0.1:{without_token.port}/")
+    expect(notice := page.get_by_text("scripts have not loaded")).to_be_visible()
+    picture(page, "unloaded", "body")
+    page.reload()
+    expect(page.locator("#summary h2")).to_be_visible()
+    expect(notice).to_have_count(0)
+
+
+@pytest.mark.long
 def test_page_shows_members_on_separate_hosts_and_outlives_its_own(browser, tmp_path):
     pytest.importorskip("cryptography")
     with machines(4, tmp_path) as (*hosts, laptop):
@@ -102,12 +127,7 @@ def test_page_shows_members_on_separate_hosts_and_outlives_its_own(browser, tmp_
             host.start(f"{variables} exec python -c {shlex.quote(WORKER)}")
         laptop.run("tenure status --wait 60 --url tenure-cluster/members/cluster.toml")
 
-        launcher = tmp_path / "chromium"
-        launcher.write_text(f'#!/bin/sh\nexec {shlex.join([*laptop.prefix, installed("chromium")])} "$@"\n')
-        launcher.chmod(0o700)
-        with browser.browser_type.launch(executable_path=launcher, args=["--no-proxy-server"], env=plain()) as remote:
-            page = remote.new_page(ignore_https_errors=True)
-            page.set_default_timeout(1000 * HANG_S)
+        with browser_on(laptop, browser) as page:
             page.goto(f"https://{hosts[0].address}:7131/")
             expect(page.locator("#members article", has_text="% full")).to_have_count(3)
             followers = page.locator("#members article", has_text="ask the leader")

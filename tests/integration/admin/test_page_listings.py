@@ -29,7 +29,7 @@ def names_on_all_pages(endpoint, listing, prefix=""):
 def test_every_listing_can_be_paged_and_searched(member, monkeypatch, has_replica):
     for name in ("PAGE_SIZE", "MAX_SCHEDULES", "MAX_SETTINGS"):
         monkeypatch.setattr(service, name, 2)
-    monkeypatch.setattr("tenure.admin.contents.INSPECT_TIMEOUT_S", HANG_S)
+    monkeypatch.setattr("tenure.admin.page_groups.INSPECT_TIMEOUT_S", HANG_S)
     names = ["a\n1", "a\n2", "a\n3", "b", "c"]
     shown = [name.replace("\n", r"\n") for name in names]
     with contextlib.ExitStack() as stack:

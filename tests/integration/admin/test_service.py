@@ -151,7 +151,7 @@ def test_job_that_starts_during_a_page_request_is_listed_with_its_process(servic
         return read_rows(*arguments, **named)
 
     with tenure.admin.serve(service, token=TOKEN) as endpoint:
-        monkeypatch.setattr("tenure.admin.contents.INSPECT_TIMEOUT_S", HANG_S)
+        monkeypatch.setattr("tenure.admin.page_groups.INSPECT_TIMEOUT_S", HANG_S)
         monkeypatch.setattr(observed, "schedule_rows", begin_and_read)
         try:
             (row,) = listed(endpoint, "schedules")

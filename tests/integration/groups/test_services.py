@@ -96,7 +96,7 @@ def test_collector_counts_the_keys_and_the_invalid_settings_of_all_groups(stores
     assert (samples["tenure_settings_invalid", prefix], samples["tenure_reachable", None]) == (3, 1)
 
 
-def test_every_members_page_hides_the_secrets_of_its_group_and_the_services_page_edits_them(shop, monkeypatch):
+def test_every_members_page_hides_the_secrets_of_all_groups_and_the_services_page_edits_them(shop, monkeypatch):
     pydantic = pytest.importorskip("pydantic")
     monkeypatch.setattr("tenure._services.settings.catalog.SETTLING_S", 0)
     with shop.connect() as store, tenure.admin.serve(store, token=ADMIN_TOKEN) as endpoint:
@@ -111,7 +111,7 @@ def test_every_members_page_hides_the_secrets_of_its_group_and_the_services_page
             return [row["value"] for row in ask(member, "/page/keys", {"prefix": stem}, BEARER)[1]["keys"]]
 
         for group, stem in ((group, stem) for group in range(3) for stem in (prefix, whole)):
-            wait_until(lambda: values_on_page(group, stem) == ["**********"])  # noqa: B023
+            wait_until(lambda: values_on_page(group, stem) == ["**********"] * 3)  # noqa: B023
 
         def settings_on_page():
             return ask(endpoint, "/page/service", {"settings": {"prefix": prefix}}, BEARER)[1]["settings"]

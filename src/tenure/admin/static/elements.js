@@ -83,6 +83,7 @@ export function table(headings, items, cells) {
 }
 
 export const number = (value) => value.toLocaleString("en");
+export const listOf = (items) => new Intl.ListFormat("en-GB").format(items.map(String));
 export const counted = (count, one, many = `${one}s`) => `${number(count)} ${count === 1 ? one : many}`;
 
 function scaled(value, units) {

@@ -28,7 +28,7 @@ async function load() {
   byId("sign-out").hidden = !token();
   if (!service) return;
   byId("keys").hidden = !service.has_keys;
-  if (service.has_keys) await showKeysOnce();
+  if (service.has_keys) await showKeysOnce(service.missing_groups);
 }
 
 export async function refreshContents(group) {
@@ -40,6 +40,10 @@ export async function refreshContents(group) {
 }
 
 session.addEventListener("refused", ({ detail }) => lock(detail.reason, detail.askForToken));
+// The browser may keep a page that it leaves, and show it again as it was.
+addEventListener("pagehide", ({ persisted }) => persisted && token() && lock());
+// A link to another member's page takes this tab where "Forget the token" cannot reach this page's copy.
+window.navigation?.addEventListener("navigate", ({ destination }) => new URL(destination.url).origin !== location.origin && token() && lock());
 byId("sign-in").onsubmit = async (event) => {
   event.preventDefault();
   const text = byId("token").value.trim();

@@ -1,6 +1,7 @@
 // The summary, the members and the lease. The report of a member of an older release lacks some fields.
 
-import { bars, bytes, counted, duration, element, linkTo, meter, show } from "./elements.js";
+import { bars, bytes, counted, duration, element, linkTo, listOf, meter, show } from "./elements.js";
+import { outageOf } from "./groups.js";
 
 const LEASE_SAMPLES = 60;
 const CERTIFICATE_WARNING_S = 30 * 86400;
@@ -10,6 +11,7 @@ const ROLES = {
   "pre-candidate": ["warn", "looking for a leader"],
   candidate: ["warn", "standing for election"],
 };
+const LOST_LEADER_NOTICES = ["leader_silent", "leader_unreachable"];
 const leaseSamples = [];
 const groupsOf = (report) => report.groups ?? [report];
 const countLed = (report) => groupsOf(report).filter(({ state }) => state === "leader").length;
@@ -18,6 +20,12 @@ const countLed = (report) => groupsOf(report).filter(({ state }) => state === "l
 let committedBefore = [];
 
 const ownReport = (group) => group.members.find((member) => member.id === group.member_id).report;
+
+// A learner starts no election, so it still names its last leader long after that has died.
+function countLeaderless(report) {
+  const isLost = (id) => report.notices?.some(({ code, members }) => LOST_LEADER_NOTICES.includes(code) && members[1] === id);
+  return groupsOf(report).filter(({ leader }) => !leader || isConnected(leader, report) === false || isLost(leader)).length;
+}
 
 function countVoters(own, members) {
   const voters = members.filter((member) => member.voter);
@@ -28,7 +36,7 @@ function countVoters(own, members) {
 export function isWorking(group) {
   const own = ownReport(group);
   const { reached, majority } = countVoters(own, group.members);
-  return own.state in ROLES && groupsOf(own).every(({ leader }) => leader) && reached >= majority;
+  return own.state in ROLES && !countLeaderless(own) && reached >= majority;
 }
 
 // `group` is the endpoint's last answer, and `time` is when it came. Both are undefined if it has never answered.
@@ -57,7 +65,8 @@ export function showGroup(group) {
   const own = ownReport(group);
   const reports = group.members.flatMap((member) => member.report ?? []);
   const leader = reports.find((report) => report.member_id === own.leader && report.state === "leader" && !report.overdue);
-  const name = own.cluster === "tenure" ? "" : own.cluster; // the default name would repeat the product's
+  const store = own.layout?.store ?? own.cluster;
+  const name = store === "tenure" ? "" : store; // the default name would repeat the product's
   document.title = name ? `${name} · tenure` : "tenure";
   show("cluster", name);
   show("source", `Served by member ${own.member_id}, and updated every second.`);
@@ -73,25 +82,27 @@ export function showSummary(tone, headline, detail, problems = []) {
   show("summary", element(`div.card.${tone}`, element("h2", headline), element("p", detail), list));
 }
 
-function summarize(own, { members, groups = [], headline, problems }) {
+function summarize(own, group) {
+  const { members, groups = [], silent_members: silent, headline, problems } = group;
   const { voters, reached, majority } = countVoters(own, members);
   const now = reached < voters ? `, and only ${reached} can be reached from here` : "";
   const needs = voters > 1 ? ` The group needs ${majority} of its ${voters} voting members${now}.` : "";
-  const leaderless = groupsOf(own).filter(({ leader }) => !leader).length;
+  const leaderless = countLeaderless(own);
   const leads = own.groups ? `All ${own.groups.length} groups have a leader.${needs}` : `Member ${own.leader} is the leader${own.layout ? ` of group ${own.layout.group}` : ""}.${needs}`;
-  const unled = own.layout ? groups.filter(({ is_own, leader }) => !is_own && !leader).map(({ id }) => id) : [];
+  const outage = own.layout && outageOf(group);
   if (!(own.state in ROLES)) {
     showSummary("bad", `Member ${own.member_id} has stopped`, `Cause: ${own.failure ?? own.state}. Its log says more.`, problems);
   } else if (leaderless) {
     const where = own.groups ? ` in ${leaderless} of ${own.groups.length} groups` : "";
     showSummary("bad", `Member ${own.member_id} knows no leader${where}`, `Its reads and writes wait until there is one.${needs}`, problems);
+  } else if (outage) {
+    showSummary("bad", outage, `Calls on the keys there are waiting or failing. This member’s group is working. ${leads}`, problems);
   } else if (headline) {
-    showSummary("bad", headline, own.groups ? leads : `The group has a leader, member ${own.leader}.${needs}`, problems);
-  } else if (unled.length) {
-    const which = unled.length > 1 ? `Groups ${unled.join(", ")} have` : `Group ${unled[0]} has`;
-    showSummary("warn", `${which} no leader`, `Calls on the keys there wait until there is one. This member’s group is working. ${leads}`, problems);
+    showSummary("bad", headline, own.groups || own.layout ? leads : `The group has a leader, member ${own.leader}.${needs}`, problems);
+  } else if (silent.length) {
+    showSummary("warn", `${silent.length > 1 ? `Members ${listOf(silent)} are` : `Member ${silent[0]} is`} not responding`, `All ${groups.length} groups have a leader.`, problems);
   } else if (problems.length) {
-    showSummary("warn", "The group has a leader, but needs attention", leads, problems);
+    showSummary("warn", own.layout ? "All groups have a leader, but the store needs attention" : "The group has a leader, but needs attention", leads, problems);
   } else {
     showSummary("good", own.layout ? `All ${groups.length} groups are working` : "The group is working", leads);
   }
@@ -175,7 +186,7 @@ function dataOf(report) {
   const behind = groupsOf(report).reduce((sum, group, number) => sum + Math.max(0, (committedBefore[number] ?? 0) - group.applied_index), 0);
   if (overdue) return [`${held}but this report is late`, "warn"];
   if (behind > 0) return [`${held}${counted(behind, "batch", "batches")} of writes behind`, "warn"];
-  return groupsOf(report).every(({ leader }) => leader) ? [`${held}up to date`] : [`${held}possibly out of date`, "warn"];
+  return countLeaderless(report) ? [`${held}possibly out of date`, "warn"] : [`${held}up to date`];
 }
 
 function showLease(own, leader) {
@@ -187,7 +198,7 @@ function showLease(own, leader) {
   const renewals = own.groups ? ", in the first group" : renewalRate(leaseSamples.at(-1)?.leader, leader);
   leaseSamples.push({ at: now, leader, share: left && left / leader.lease_duration_ns });
   while (leaseSamples.length > LEASE_SAMPLES || now - leaseSamples[0].at > 2000 * LEASE_SAMPLES) leaseSamples.shift();
-  const unknown = own.leader && !leader;
+  const unknown = own.leader && !leader && (own.groups || !countLeaderless(own));
   const figure = left
     ? [element("strong.figure", duration(left / 1e9)), ` left on member ${leader.member_id}${renewals}`]
     : [element("strong.figure", unknown ? "Unknown" : "No lease"), unknown && ` here: see the page of member ${own.leader}`];

@@ -1,39 +1,39 @@
-// The table of all groups of a store, and the links that continue a search for keys in the other groups.
+// The table of all groups of a store, and the sentences about groups that do not answer.
 
-import { byId, element, linkTo, show, table } from "./elements.js";
+import { byId, element, linkTo, listOf, show, table } from "./elements.js";
 
-let groups = [];
-
-export function showGroups(answer) {
-  groups = answer.groups ?? [];
+export function showGroups({ groups = [], silent_members = [] }) {
   byId("groups").hidden = !groups.length;
-  const own = groups.find((group) => group.is_own);
-  show("group-note", own && `The rest of this page, with its schedules, settings, locks and keys, shows only group ${own.id}.`);
-  show("group-rows", table(["Group", "Leader", "Slots", "Members"], groups, cellsOf));
+  show("group-rows", table(["Group", "Leader", "Slots", "Members"], groups, (group) => cellsOf(group, silent_members)));
 }
 
-function cellsOf({ id, is_own, leader, slots, members, addresses }) {
-  const links = members.map((member) => (member.page ? linkTo(member.page, `Member ${member.id}`) : `Member ${member.id}`));
+function cellsOf({ id, is_own, leader, slots, members, addresses }, silent) {
+  const link = ({ id, page }) => {
+    if (silent.includes(id)) return element("strong.warn", `Member ${id} (not responding)`);
+    return page ? linkTo(page, `Member ${id}`) : `Member ${id}`;
+  };
   return [
     [`Group ${id}`, is_own && element("span.note", " (this one)")],
     leader === undefined ? element("span.badge.warn", "unknown") : leader ? `Member ${leader}` : element("span.badge.bad", "no leader"),
     slots.join(" to "),
-    [...links.flatMap((link) => [", ", link]).slice(1), addresses && element("span.note.line", addresses)],
+    [...members.flatMap((member) => [", ", link(member)]).slice(1), addresses && element("span.note.line", addresses)],
   ];
 }
 
-// Says where else to look for keys that begin with `prefix`. `slot` is that of the key with exactly this name.
-export function searchElsewhere(prefix, slot) {
-  const others = groups.filter((group) => !group.is_own);
-  const owner = prefix && others.find(({ slots: [first, last] }) => first <= slot && slot <= last);
-  return [
-    owner && element("p", "A key with exactly this name belongs to ", searchLink(owner, prefix), "."),
-    element("p.note", "Other groups have keys of their own. Search in ", others.flatMap((group) => [", ", searchLink(group, prefix)]).slice(1), "."),
-  ];
+const groupsThat = (ids, one, many) => (ids.length > 1 ? `Groups ${listOf(ids)} ${many}` : `Group ${ids[0]} ${one}`);
+
+// Returns the headline for groups that cannot be used, or null if there are none.
+export function outageOf({ groups = [], missing_groups }) {
+  const unled = groups.filter(({ is_own, leader }) => !is_own && leader === null).map(({ id }) => id);
+  if (missing_groups.some((id) => !unled.includes(id))) {
+    return groupsThat([...new Set([...unled, ...missing_groups])].sort((a, b) => a - b), "does not answer", "do not answer");
+  }
+  return unled.length ? groupsThat(unled, "has no leader", "have no leader") : null;
 }
 
-function searchLink({ id, leader, members }, prefix) {
-  const reachable = members.filter((member) => member.page);
-  const member = reachable.find((one) => one.id === leader) ?? reachable[0];
-  return member ? linkTo(`${member.page}#${new URLSearchParams({ keys: prefix })}`, `group ${id}`) : `group ${id}`;
-}
+// Says that `what` is missing from a listing. Returns an empty string if all groups have answered.
+export const missingNote = (ids, what) =>
+  ids.length ? `${groupsThat(ids, "does not answer, so its", "do not answer, so their")} ${what} are missing here.` : "";
+
+// Limits a sentence such as "No lock is held." to what the page knows.
+export const asFarAsKnown = (ids, sentence) => (ids.length ? sentence.replace(/\.$/, " in the groups that answer.") : sentence);

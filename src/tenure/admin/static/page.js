@@ -23,7 +23,7 @@ async function refresh() {
     .catch(() => null);
   if (used !== token()) return refresh(); // the answer may have names that only the former token could see
   for (const id of ["groups", "service", "group", "store", "keys"]) byId(id).classList.toggle("stale", !group);
-  noteHealth(group && (group.store ? !group.store.error : isWorking(group)));
+  noteHealth(group && !group.missing_groups.length && (group.store ? !group.store.error : isWorking(group)));
   byId("summary").classList.toggle("pinned", !group);
   if (!group) {
     if (!isSilent) showSilence(last?.group, last?.time);
@@ -49,6 +49,8 @@ session.addEventListener("forgotten", () => {
   wake?.();
 });
 new ResizeObserver(() => document.body.style.setProperty("--summary-height", `${byId("summary").offsetHeight}px`)).observe(byId("summary"));
+
+byId("unloaded").remove();
 
 for (;;) {
   if (!document.hidden) await refresh().catch(reportError);

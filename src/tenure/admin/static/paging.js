@@ -53,8 +53,8 @@ export function pager(name, noun, load) {
       show(count.id, total > page_size && `${noun} ${number(offset + 1)} to ${number(end)} of ${number(total)}. `, ...remarks);
       return total > page_size || input.value !== "" || document.activeElement === input;
     },
-    clear(prefix = "") {
-      input.value = query.prefix = prefix;
+    clear() {
+      input.value = query.prefix = "";
       query.offset = 0;
     },
   };

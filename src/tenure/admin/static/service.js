@@ -2,6 +2,7 @@
 
 import { edit } from "./editor.js";
 import { button, byId, duration, element, focusRow, number, show, table } from "./elements.js";
+import { asFarAsKnown, missingNote } from "./groups.js";
 import { briefly, loadAfterOutage, review, tell, tellError, workingMs } from "./messages.js";
 import { pager } from "./paging.js";
 import { ask, token } from "./session.js";
@@ -43,6 +44,7 @@ function showService(service) {
   shown = withRowIds(service);
   for (const [name, pages] of Object.entries(pagers)) pages.form.hidden = !pages.show(service.pages[name]);
   show("service-error");
+  show("service-missing", missingNote(service.missing_groups, "schedules, settings, limits and locks"));
   for (const draw of [showSchedules, showSettings, showLimits, showLocks, showProblems]) draw(shown);
   review();
 }
@@ -53,7 +55,7 @@ export function clearService() {
     pagers[`${name}s`].clear();
     show(`${name}-rows`);
   }
-  show("service-error");
+  for (const id of ["service-error", "service-missing"]) show(id);
   for (const id of ["schedule-message", "setting-message", "lock-message"]) tell(id);
 }
 
@@ -61,7 +63,8 @@ export function clearService() {
 function showRows(name, headings, items, cells, { none, note } = {}) {
   const isSearched = !pagers[`${name}s`].form.hidden;
   byId(`${name}s`).hidden = !items.length && !isSearched && !none;
-  const content = items.length ? table(headings, items, cells) : element("p.note", isSearched ? "Nothing was found." : none);
+  const nothing = asFarAsKnown(shown.missing_groups, isSearched ? "Nothing was found." : (none ?? ""));
+  const content = items.length ? table(headings, items, cells) : element("p.note", nothing);
   show(`${name}-rows`, content, note && !token() && element("p.note", `${note} ${NEEDS_TOKEN}`));
 }
 
@@ -173,8 +176,9 @@ const ACTIONS = {
     const isRecent = briefly();
     return () => isRecent() && ["good", `The requested run of ${name} was cancelled.`];
   },
-  async Revoke({ lock_id: id, name, token }) {
-    if (!confirm(`Revoke ${name} from the holder with token ${token}? Its code may go on running.`)) return null;
+  async Revoke({ lock_id: id, name, token, is_detached, ttl_ms }) {
+    const detached = `It is detached, so it stays taken until it expires in ${duration(ttl_ms / 1000)}, unless its ticket is used to release it. If you know that its work has ended, free it sooner with: tenure revoke NAME ${token} --force`;
+    if (!confirm(`Revoke ${name} from the holder with token ${token}? ${is_detached ? detached : "Its code may go on running."}`)) return null;
     await ask("revoke", { id, token });
     const isRecent = briefly();
     return (now) => (now || isRecent()) && ["good", `${name} was revoked${now ? ". It passes on when it expires" : ", and that holder no longer has it"}.`];

@@ -8,6 +8,10 @@ const TIMEOUT_MS = 15000;
 // Fires "forgotten" when a token is removed.
 export const session = new EventTarget();
 
+// Each member's page has a storage of its own, which signing out on another page cannot clear. So the token survives
+// only a reload, and not a return to this page.
+if (performance.getEntriesByType("navigation")[0]?.type !== "reload") sessionStorage.removeItem(TOKEN);
+
 export const token = () => sessionStorage.getItem(TOKEN);
 export const keepToken = (text) => sessionStorage.setItem(TOKEN, text);
 export const authorization = () => (token() ? { Authorization: `Bearer ${token()}` } : {});
