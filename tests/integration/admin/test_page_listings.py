@@ -92,6 +92,9 @@ def test_values_of_every_type_are_read_whole_in_parts(member, member_page, monke
         assert read(b"list").split() == sorted(read(b"set").split()) == items
         assert read(b"sorted").splitlines() == [f"{item}: {int(item)}" for item in items]
         assert sorted(read(b"hash").splitlines()) == [f"{item}: x" for item in items]
+        client.hset("urls", "shop", "app:secret@db/shop")
+        client.zadd("ranked urls", {"app:secret@db": 1})
+        assert (read(b"urls"), read(b"ranked urls")) == ("shop: app:**********@db/shop\n", "app:**********@db: 1\n")
 
         request = {"id": b"text".hex(), "database": 2}
         first = ask(member_page, "/page/value", request, BEARER)[1]
