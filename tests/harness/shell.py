@@ -10,7 +10,6 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from tests.harness.waiting import HANG_S
 
 COLOUR_VARIABLES = (
     *("FORCE_COLOR", "NO_COLOR", "CLICOLOR_FORCE", "PY_COLORS", "PYTHON_COLORS"),
@@ -21,8 +20,6 @@ LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 # A Unix socket's path is limited to 107 bytes, and pytest's own folder names take up most of them.
 MAX_TMPDIR_LENGTH = 20
 FALLBACK_TMPDIRS = (Path("/tmp"), Path("/var/tmp"))
-# By default, gunicorn kills a worker after 30 s, which a start or an exit can take on a busy machine.
-GUNICORN_OPTIONS = f"--timeout={2 * HANG_S:.0f} --graceful-timeout={2 * HANG_S:.0f}"
 NOTICE = pytest.StashKey[str]()
 
 
@@ -59,7 +56,6 @@ def replace_unsuitable_tmpdir(config: pytest.Config) -> None:
 def pytest_sessionstart(session: pytest.Session) -> None:
     for name in (*COLOUR_VARIABLES, *STORE_VARIABLES):
         os.environ.pop(name, None)
-    os.environ["GUNICORN_CMD_ARGS"] = GUNICORN_OPTIONS
     exempt_loopback_from_proxies()
     replace_unsuitable_tmpdir(session.config)
 

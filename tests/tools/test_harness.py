@@ -58,7 +58,7 @@ def test_other(): assert False
 
 
 def run_pytest(folder, *options):
-    """Run pytest with one xdist worker, and return its output."""
+    """Run pytest with one xdist worker, unless `options` ask for more, and return its output."""
     command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "xdist", "-n", "1", *options]
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, (str(ROOT), os.environ.get("PYTHONPATH"))))}
     ran = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
@@ -93,6 +93,51 @@ def test_worker_crash_fails_the_test_without_a_retry(tmp_path):
     assert "crashed while running 'test_some.py::test_crash'" in output
     assert "1 failed, 1 passed" in output
     assert (tmp_path / "attempts").read_text() == "x"
+
+
+NOTES_ITS_WORKER = """
+import os
+
+def test_it(worker_id):
+    with open("workers", "a") as workers:
+        workers.write(f"{os.path.basename(os.path.dirname(__file__))} {worker_id}\\n")
+"""
+AWAITS_SIX_NOTES = """
+from pathlib import Path
+from tests.harness.waiting import wait_until
+
+def test_it():
+    wait_until(lambda: Path("workers").read_text().count("faults") == 6, ignoring=FileNotFoundError)
+"""
+
+
+def run_folders(root, **files_by_folder):
+    """Run these test files on four workers. Returns the output, and the fault tests' workers."""
+    (root / "pytest.ini").write_text("[pytest]\n")
+    for folder, texts in files_by_folder.items():
+        (root / "tests" / folder).mkdir(parents=True)
+        for number, text in enumerate(texts):
+            (root / "tests" / folder / f"test_{folder}_{number:02}.py").write_text(text)
+    output = run_pytest(root, "-p", "tests.harness.scheduling", "-n", "4")
+    notes = map(str.split, (root / "workers").read_text().splitlines())
+    return output, [worker for folder, worker in notes if folder == "faults"]
+
+
+def test_one_worker_runs_the_fault_tests_while_other_tests_are_left(tmp_path):
+    output, workers = run_folders(tmp_path, early=[AWAITS_SIX_NOTES] * 20, faults=[NOTES_ITS_WORKER] * 6)
+    assert "26 passed" in output
+    assert len(set(workers)) == 1
+
+
+def test_two_workers_share_the_fault_tests_once_nothing_else_is_left(tmp_path):
+    output, workers = run_folders(tmp_path, faults=[NOTES_ITS_WORKER] * 12, other=[NOTES_ITS_WORKER])
+    assert "13 passed" in output
+    assert len(set(workers)) == scheduling.MAX_FAULT_WORKERS
+
+
+def test_remaining_fault_tests_run_after_their_workers_crash(tmp_path):
+    output, _ = run_folders(tmp_path, faults=[CRASH] * 3 + [NOTES_ITS_WORKER] * 8)
+    assert "3 failed, 11 passed" in output
 
 
 def test_wait_until_timeout_describes_members_and_processes(tmp_path):

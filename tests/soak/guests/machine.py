@@ -4,7 +4,7 @@ import json
 import time
 from pathlib import Path
 
-from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.waiting import wait_until
 from tests.integration.hosts.servers import WebServer, is_running
 from tests.integration.hosts.table import Host
 
@@ -12,11 +12,8 @@ from tenure.admin import ask_status
 from tenure.errors import TenureError
 
 WORKERS = 4
-HUNG_S = HANG_S - 5  # a worker logs its stacks just before the campaign gives up on it, and long before gunicorn does
-COMMAND = (
-    f"{{python}} -m gunicorn service:wsgi -c hooks.py -b 127.0.0.1:{{port}} -w {WORKERS} "
-    f"--timeout {2 * HANG_S:.0f} --graceful-timeout {2 * HANG_S:.0f}"
-)
+HUNG_S = 29  # a worker logs its stacks, which fails the campaign, just before gunicorn's default timeouts kill it
+COMMAND = f"{{python}} -m gunicorn service:wsgi -c hooks.py -b 127.0.0.1:{{port}} -w {WORKERS}"
 
 
 class Machine(WebServer):
