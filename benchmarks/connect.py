@@ -119,7 +119,7 @@ async def measure(address: str, turns: int) -> None:
             return [await aio.get(key) for key in "abcd"]
 
         run = at_once(lambda: aio.run(lambda transaction: [transaction.get(key) for key in "abcd"]))
-        await compare("50 of aio.run, against four awaited reads", run, at_once(read_four), 6, turns)
+        await compare("50 of aio.run, against four awaited reads", run, at_once(read_four), 11, turns)
         compare_writers(store, address, turns)
         async with redis.asyncio.Redis.from_url(f"redis://{address}") as other:
             await compare("await aio.get, against redis.asyncio", get, awaited(lambda: other.get("k"), READS), 1, turns)
