@@ -68,7 +68,7 @@ DISK_HELP = {
 }
 STORE_HELP = {
     "used_bytes": "memory used by the store's items; with several groups, by the fullest group",
-    "evictable_bytes": "estimate of the used memory that eviction could free or that a cache's snapshots retain",
+    "evictable_bytes": "estimated memory that eviction could free, or that pins or a cache's snapshots retain",
     "limit_bytes": "memory use above which writes are refused: max_memory_bytes, or the store's address space",
 }
 FENCE_HELP = {
