@@ -9,7 +9,7 @@ import pytest
 from tests.integration.store.ways import CONNECTED, WAYS
 
 from tenure._api import read_ahead
-from tenure._api.checked_state import MAX_FULL_READ_SET
+from tenure._api.checked_state import MAX_FULL_READ_SET, CheckedState
 from tenure._api.turns import Turns
 from tenure.errors import Conflict
 
@@ -139,6 +139,28 @@ def test_run_that_only_reads_needs_two_attempts_and_no_turn(plain, face):
         return first, transaction.get("{a}second")
 
     assert (plain.run(read_both) if face == "blocking" else asyncio.run(plain.aio.run(read_both))) == (b"1", b"1")
+
+
+@pytest.mark.parametrize("face", ["blocking", "asyncio"])
+def test_run_that_only_reads_gets_another_pin_if_it_has_lost_one(plain, face):
+    pin, attempts = CheckedState.pin, []
+
+    def lose_the_first(state, *, confirms_expiries):
+        if confirms_expiries:
+            pin(state, confirms_expiries=True)
+
+    def read_beside_an_expiry(transaction):
+        attempts.append(key := b"{a}session/%d" % len(attempts))
+        assert len(attempts) <= 3
+        first = transaction.get(key)
+        plain.delete(key)  # like an expiry, this does not wait for the reader's turn
+        return first, transaction.get(key)
+
+    plain.set_many({b"{a}session/%d" % number: b"live" for number in range(3)})
+    run = plain.run if face == "blocking" else lambda function: asyncio.run(plain.aio.run(function))
+    with mock.patch.object(CheckedState, "pin", lose_the_first):
+        assert run(read_beside_an_expiry) == (b"live", b"live")
+    assert len(attempts) == 3
 
 
 def test_writer_reads_the_newest_value_and_pins_nothing(plain, without_pins):
