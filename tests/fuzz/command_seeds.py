@@ -195,6 +195,7 @@ def own_clients() -> dict[str, list[bytes]]:
             *inline("+ 1 GET k"),
             *(array(b"TENURE.CALL", request) for request in (extend, extend, withdraw)),
         ],
+        "lasting": inline("SET a 1; SET b 2 EX 9; RPUSH l e; TENURE.LASTING a b l absent"),
         "look": [
             array(b"TENURE.CALL", write),
             *inline("DEL a; RPUSH l e"),

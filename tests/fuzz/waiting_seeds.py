@@ -1,6 +1,8 @@
 """Seeds for the `waiting` target, in the format of `_dev/fuzz/waiting.pyx`. In each, some request has to wait."""
 
+from tenure._api.codec_python import pack
 from tenure._api.cross_group.turn_ranges import TurnRanges, range_of_key, turn_name
+from tenure._api.lease_waits import HURRIED
 from tenure._store import locks, transaction
 from tenure._wire import two_phase_commit
 
@@ -8,6 +10,7 @@ REQUEST, SET, MGET, PUSH, POP, FLUSH, TIME, GIVE_UP = range(8)
 IN_LANE, NUMBERED, NEVER_WAITS, RETRY = 8, 32, 64, 128
 KEYS = b"ijkl"
 ANY_VERSION = 1 << 60
+WITHDRAW_TWO = b"\x07\x02"
 
 
 def request(encoded: bytes, flags: int = 0) -> bytes:
@@ -43,6 +46,11 @@ def finish(key: bytes) -> bytes:
     return request(two_phase_commit.encode(two_phase_commit.FINISH, key * two_phase_commit.ID_BYTES, 1))
 
 
+def lease(*prefixes: bytes) -> bytes:
+    ask = request(locks.encode(locks.LEASE, b"", 0, value=pack(*prefixes)))
+    return ask + bytes([TIME, 100]) + ask  # a new prefix rests for a second
+
+
 def seeds() -> dict[str, bytes]:
     pipeline = [command(step | IN_LANE, b"k", b"j") for step in (SET, MGET, POP, PUSH, FLUSH)]
     marked = [command(SET | NUMBERED | flags, b"k") for flags in (0, NEVER_WAITS, NEVER_WAITS | RETRY)]
@@ -53,5 +61,7 @@ def seeds() -> dict[str, bytes]:
         "expired-turn": [turn(b"k"), *pipeline, bytes([GIVE_UP, 0]), bytes([TIME, 30])],
         "claim": [prepare(b"k"), *pipeline, *marked, bytes([TIME, 30]), finish(b"k")],
         "brake": [prepare(b"k"), *pipeline[1:], prepare(b"j"), finish(b"k"), prepare(b"l"), finish(b"j")],
+        "lease": [lease(b"j", b"k"), *pipeline, *marked, request(HURRIED + write(b"k", {})), prepare(b"j")],
+        "withdrawal": [lease(b"k"), *pipeline[:2], request(WITHDRAW_TWO, IN_LANE), *pipeline],
     }
     return {name: b"".join(parts) for name, parts in steps.items()}

@@ -44,6 +44,14 @@ class Overview(NamedTuple):
     needs_attention: bool = False
 
 
+class LeasedPrefixes(NamedTuple):
+    """The `read_mostly` prefixes of a connection in one group, and how many reads there were answered from memory."""
+
+    states: Mapping[bytes, int]  # each is a `LeaseState`
+    hits: int
+    misses: int
+
+
 class MonitoredBackend(Protocol):
     """The methods of `Backend` that `Monitor` uses. `Backend` documents them."""
 
@@ -82,6 +90,10 @@ class Monitor[B: MonitoredBackend]:
 
         Returns None if the backend does not count reads, or if the member's own metrics already report the counts.
         """
+        return None
+
+    def leased_prefixes(self) -> LeasedPrefixes | None:
+        """Return the state of this process's leases, or None unless it is connected with `read_mostly`."""
         return None
 
     def state_hash(self) -> int:

@@ -63,6 +63,15 @@ class BackendMetric(TypedDict):
     value: float
 
 
+class LeasedPrefix(TypedDict):
+    """A `read_mostly` prefix in one group."""
+
+    prefix: str
+    group: int
+    state: str  # "leased", or why it is not: the name of a `LeaseState`
+    meaning: str
+
+
 class StoreStatus(ServiceSummary):
     """The report of a store whose member, if it has one, runs in another process."""
 
@@ -230,6 +239,8 @@ class MemberDetails(ServiceSummary, total=False):
     disk: Disk
     evicted_keys: int
     pins: dict[str, int]  # "kept" for clients now, and "dropped" early so far
+    read_mostly: list[LeasedPrefix]  # what clients have asked for, in the groups that this member leads
+    lease_delayed_writes: int
     certificates: dict[str, float]  # when each file expires, in Unix time
     state_hash: str  # equal on members that have applied the same entries
     data_version: int  # the store's version

@@ -149,6 +149,7 @@ class GroupView:
                 *silent,
             ],
             "lapses": merge_lapses(reports),
+            "read_mostly": [prefix for one in (*reports, *elsewhere) for prefix in one.get("read_mostly", ())],
         }
 
     def _refresh(self, addresses: set[str]) -> dict[str, RemoteReport]:

@@ -7,13 +7,16 @@ every group.
 from typing import Any
 lazy from collections.abc import Iterable, Sequence
 
+from tenure._observation.leased_prefixes import describe_prefixes
+from tenure._store.lease_control import client_leases_of
+from tenure._store.machine import KeyValueMachine
 from tenure.admin.member_metrics import COUNTER_HELP
 from tenure.engine.protocol import Notice, State
-lazy from tenure._observation.schema import GroupState, Histogram, ObservedMember
+lazy from tenure._observation.schema import GroupState, Histogram, MemberDetails, ObservedMember
 lazy from tenure.engine.group import GroupEngine
 lazy from tenure.engine.protocol import Status
 
-__all__ = ["groups_json", "leaderless_notices", "merge_histories", "sum_read_counts"]
+__all__ = ["client_leases_json", "groups_json", "leaderless_notices", "merge_histories", "sum_read_counts"]
 
 HOST_GAUGES = {"passes", "late_passes", "missed_ticks"}  # host-wide counters, which must not be summed over groups
 SUMMED_COUNTERS = {
@@ -94,6 +97,17 @@ def sum_read_counts(groups: Sequence[GroupEngine]) -> dict[str, dict[str, int]]:
     return {
         name: {"hits": hits, "misses": misses} for name, (hits, misses) in (("python", python), ("dynamodb", dynamodb))
     }
+
+
+def client_leases_json(groups: Sequence[GroupEngine], first_group: int) -> MemberDetails:
+    """Describe clients' leases in the groups that this member leads. `first_group` is the number of `groups[0]`."""
+    prefixes, delayed_writes = [], 0
+    for number, group in enumerate(groups, first_group):
+        if isinstance(machine := group.state_machine, KeyValueMachine):
+            states, delayed = client_leases_of(machine)
+            prefixes += describe_prefixes(states, number) if group.state is State.LEADER else []
+            delayed_writes += delayed
+    return {"read_mostly": prefixes, "lease_delayed_writes": delayed_writes}
 
 
 def column_sums(rows: Iterable[Sequence[int]]) -> list[int]:

@@ -9,6 +9,7 @@ from typing import Literal, cast
 lazy from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from tenure._observation.families import Family, Sample, labelled_metric, scalar_metric
+from tenure._observation.leased_prefixes import state_metric
 from tenure.engine.protocol import State
 lazy from tenure._observation.schema import GroupState, Histogram, MemberStatus
 
@@ -188,6 +189,12 @@ def read_metrics(report: MemberStatus) -> Iterator[Family]:
     for reader, counts in (report.get("lease_reads", {}) | {"worker": report.get("worker_reads", {})}).items():
         for name, count in counts.items():
             yield scalar_metric(f"{reader}_lease_{name}_total", "counter", LEASE_READ_HELP[reader, name], count)
+    if prefixes := report.get("read_mostly"):
+        meaning = "on the leader: 1 for the state of each prefix in clients' `read_mostly`: `leased`, or why not"
+        yield state_metric("leased_prefix_state", meaning, prefixes, {})
+    if "lease_delayed_writes" in report:
+        meaning = "on the leader: times that a write had to wait for clients' leases on a `read_mostly` prefix"
+        yield scalar_metric("lease_delayed_writes_total", "counter", meaning, report["lease_delayed_writes"])
     counters = report.get("counters", {})
     gauges = (GRANT_HELP | HANG_HELP).items()
     yield from (scalar_metric(name, "gauge", meaning, counters[name]) for name, meaning in gauges if name in counters)

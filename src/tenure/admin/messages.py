@@ -128,6 +128,16 @@ def no_lease_lines(reports: Iterable[AnyMemberStatus]) -> list[str]:
     )
 
 
+def leased_prefix_lines(reports: Iterable[AnyMemberStatus]) -> list[str]:
+    """Return a line for each prefix in clients' `read_mostly`, which says whether it is leased."""
+    lines = []
+    for report in reports:
+        for row in report.get("read_mostly", ()):
+            place = f" in group {row['group']}" if "layout" in report or "groups" in report else ""
+            lines.append(f"read_mostly {row['prefix']}{place}: {row['meaning']}")
+    return lines
+
+
 def lines_with_ids(messages: Iterable[tuple[int, str]]) -> list[str]:
     """Merge `(member id, message)` pairs into one line for each distinct message."""
     reporters: dict[str, list[int]] = {}

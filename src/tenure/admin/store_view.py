@@ -3,6 +3,7 @@
 import os
 
 from tenure._observation.families import format_metrics
+from tenure._observation.leased_prefixes import client_read_counts, prefixes_of_client
 from tenure._observation.metrics import process_metrics, service_metrics, store_metrics, up_metric
 from tenure.admin.group_rows import rows_of_client
 from tenure.admin.messages import format_headline, job_lines, problem_lines
@@ -34,6 +35,8 @@ def store_view(report: StoreReport, summaries: StoreSummaries, *, shows_names: b
         "store": overview._asdict() | {"error": error, "pid": os.getpid()},
         "headline": format_headline(summary.service),
         "problems": [*summary.missing_lines(), *job_lines(service), *problem_lines(service, only_current=True)],
+        "read_mostly": prefixes_of_client(groups.backends),
+        "read_counts": client_read_counts(groups.backends),
     }
 
 

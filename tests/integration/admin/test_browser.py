@@ -9,7 +9,7 @@ import time
 import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE
-from tests.harness.waiting import HANG_S
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.services.runs import run_here
 
 import tenure.admin
@@ -208,6 +208,18 @@ def test_operator_can_fix_a_mistyped_flag_and_rerun_a_failed_job(page, shop, wid
         job.get_by_role("button", name="Run now").click()
         expect(job).to_contain_text("succeeded")
         expect(headline).to_have_text("The group is working")
+
+
+def test_pages_of_a_member_and_a_client_say_whether_a_prefix_is_leased(page, member, member_page):
+    with (
+        tenure.connect(member.engine.redis_address, timeout=HANG_S, read_mostly=[MARKUP]) as reader,
+        tenure.admin.serve(reader, token=TOKEN) as own_page,
+    ):
+        for endpoint in (member_page, own_page):
+            unlock(page, endpoint)
+            cells = page.locator("#prefix-rows td")
+            wait_until(lambda cells=cells: reader.get(MARKUP) or cells.all_inner_texts() == [MARKUP, "leased"])
+        expect(page.locator("#prefix-note")).to_contain_text(re.compile(r"has had [\d,]+ hits? and [\d,]+ miss"))
 
 
 def test_remote_store_page_shows_status_and_rejects_conflicting_edits(page, shop):

@@ -148,7 +148,9 @@ def metric_tables() -> dict[str, str]:
         run_here(store.every("@daily", name="job", take_part=False)(lambda: None))
         store.settings("flags/", dataclasses.make_dataclass("Flags", []))
         status = StoreReport(store).status()
-        of_process = format_metrics([*store_metrics(status["error"], status["metrics"]), *process_metrics(store)])
+        with tenure.connect("127.0.0.1:1", read_mostly=["flags/"]) as client:  # it makes no call
+            own = process_metrics(store, client)
+            of_process = format_metrics([*store_metrics(status["error"], status["metrics"]), *own])
     of_member = metrics_text(full_report() | {"schedules": status["schedules"]})
     sections: dict[str, list[tuple[str, str]]] = {subject: [] for subject in SUBJECTS}
     for name, text in metric_rows(of_member):
@@ -187,6 +189,7 @@ def full_report() -> dict[str, Any]:
     notice = {"code": "waiting", "members": [2], "message": ""}
     latency = {"lease_read": {"p50_ns": 1, "p99_ns": 1}}
     report["worker_reads"] = {"hits": 1, "misses": 1}
+    report["read_mostly"] = [{"prefix": "flags/", "group": 0, "state": "leased", "meaning": "leased"}]
     report["groups"] = [dict(report)]
     return report | {"peers": [peer], "notices": [notice], "latencies": latency, "certificates": {"member.crt": 1}}
 

@@ -40,6 +40,20 @@ with tenure.connect(sys.argv[1], timeout=float(sys.argv[2])) as store:
         store.increment("b")
     except tenure.errors.InvalidArgument as error:
         print(error.details["reason"])
+with tenure.connect(sys.argv[1], timeout=float(sys.argv[2]), read_mostly=["f/"]) as store:
+    store["f/ä"] = b"1"
+    for read, expected in (
+        (lambda: store.get("f/ä", timeout=datetime.timedelta(seconds=9), max_age=1), b"1"),
+        (lambda: "f/ä" in store, True),
+        (lambda: store.get_many(["f/ä", b"f/none"]), [b"1", None]),
+        (lambda: asyncio.run(store.aio.json.get("f/ä")), 1),
+    ):
+        hits, deadline = store._backend.leases.read_counts()[0], time.monotonic() + float(sys.argv[2])
+        while store._backend.leases.read_counts()[0] == hits:
+            assert read() == expected and time.monotonic() < deadline
+            time.sleep(0.02)
+    del store["f/ä"]
+    assert store.get("f/ä") is None
 tenure.open("data")
 """
 

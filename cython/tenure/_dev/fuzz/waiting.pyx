@@ -1,11 +1,12 @@
-"""Target `waiting`: offers requests to a leader beside turns and claims, and retries those that wait, as a host does.
+"""Target `waiting`: offers requests to a leader beside turns, claims and leases, and retries those that wait, as a host does.
 
-A request is woken only while it waits, and never overtakes an earlier command of its connection. Once all turns have run out,
-requests wait only if a claim is left. A follower that applies the entries must match the leader.
+A request is woken only while it waits, and never overtakes an earlier command of its connection. Once turns and leases have
+ended, requests wait only if a claim is left. A follower that applies the entries must match the leader.
 
 Each step of the input is a byte with its kind, a lane and flags, and a byte with its argument:
 
-    STEP_REQUEST    as many bytes as the argument says: a commit, a lock request, or a step of a transaction over groups
+    STEP_REQUEST    as many bytes as the argument says: a commit, which may be hurried; a lock request; a step of a
+                    transaction over groups; or a withdrawal
     STEP_TIME       ten times the argument passes, in milliseconds
     STEP_GIVE_UP    the caller of that waiting request gives up
     the others      a Redis command, on keys that the argument chooses
@@ -15,14 +16,16 @@ Each step of the input is a byte with its kind, a lane and flags, and a byte wit
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memset
+from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.evaluation cimport EVALUATION_BLOCKED, EVALUATION_PAUSED
 from tenure._core.literals cimport append_literal
 from tenure._core.vec cimport Vec
 from tenure._store.compiled cimport (
-    DEDUP_LANGUAGE_BYTE, LANGUAGE_LOCK, LANGUAGE_TRANSACTION, LANGUAGE_TWO_PHASE, lane_request_number, pad_varint,
+    DEDUP_LANGUAGE_BYTE, LANGUAGE_HURRIED, LANGUAGE_LOCK, LANGUAGE_TRANSACTION, LANGUAGE_TWO_PHASE, LANGUAGE_WITHDRAWAL,
+    lane_request_number, pad_varint,
 )
-from tenure._store.state.compiled cimport EFFECT_KIND_COUNT, has_claims, store_become_leader, store_new, store_release
+from tenure._store.state.compiled cimport LEVEL_CLIENT_LEASES, has_claims, store_become_leader, store_new, store_release
 from tenure._store.tree.compiled cimport put_varint
 
 cdef enum:
@@ -149,7 +152,9 @@ cdef const char* offer_request(
     cdef OfferedRequest one
     if kind == STEP_REQUEST:
         steps.at += size
-        if size == 0 or request[0] not in (LANGUAGE_TRANSACTION, LANGUAGE_LOCK, LANGUAGE_TWO_PHASE):
+        if size == 0 or not (
+                request[0] in (LANGUAGE_TRANSACTION, LANGUAGE_LOCK, LANGUAGE_TWO_PHASE, LANGUAGE_WITHDRAWAL)
+                or (size > 1 and request[0] == LANGUAGE_HURRIED and request[1] == LANGUAGE_TRANSACTION)):
             return NULL
     memset(&one, 0, sizeof(one))
     run.offered += 1
@@ -170,6 +175,11 @@ cdef const char* offer_request(
     return violation
 
 
+cdef void pass_time(WaitingRun* run, int64_t duration_ms) noexcept nogil:
+    run.now_ms += duration_ms
+    run.pair.leader.client_leases.simulated_ns.store(run.now_ms * 1_000_000, memory_order_relaxed)      # relaxed: one thread
+
+
 cdef const char* run_waiting_steps(WaitingRun* run, Cursor* steps, uint64_t* accepted) noexcept nogil:
     cdef const char* violation = NULL
     cdef uint8_t step, argument
@@ -177,7 +187,7 @@ cdef const char* run_waiting_steps(WaitingRun* run, Cursor* steps, uint64_t* acc
         step = read_u8(steps)
         argument = read_u8(steps)
         if step & STEP_KIND_MASK == STEP_TIME:
-            run.now_ms += 10 * argument
+            pass_time(run, 10 * argument)
         elif step & STEP_KIND_MASK != STEP_GIVE_UP:
             violation = offer_request(run, step, argument, steps, accepted)
         elif argument < run.waiting.size:
@@ -189,7 +199,7 @@ cdef const char* run_waiting_steps(WaitingRun* run, Cursor* steps, uint64_t* acc
 
 
 cdef const char* outwait_turns(WaitingRun* run) noexcept nogil:
-    run.now_ms += LONGEST_TURN_MS
+    pass_time(run, LONGEST_TURN_MS)
     cdef const char* violation = retry_woken(run)
     if violation == NULL and run.pair.leader.head.blocked.held_count and not has_claims(&run.pair.leader.versions.head):
         return b"a request waits for nothing"
@@ -202,11 +212,12 @@ cdef const char* fuzz_waiting(const char* data, size_t size, uint64_t* accepted)
     cdef WaitingRun run
     memset(&run, 0, sizeof(run))
     run.pair = StorePair(store_new(0), store_new(0), 0)
-    run.now_ms = 1000
     if run.pair.leader != NULL and run.pair.follower != NULL:
         store_become_leader(run.pair.leader, 1, 0)
-        run.pair.leader.head.max_effect_kind = EFFECT_KIND_COUNT - 1
+        run.pair.leader.head.max_effect_kind = LEVEL_CLIENT_LEASES
         run.pair.leader.head.max_value_size = 4096
+        run.pair.leader.client_leases.are_allowed = True
+        pass_time(&run, 1000)
         violation = run_waiting_steps(&run, &steps, accepted)
         if violation == NULL:
             violation = outwait_turns(&run)

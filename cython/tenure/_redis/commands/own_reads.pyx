@@ -17,6 +17,9 @@ answers the later calls from there (_store/state/client_pins.pxd), so that they 
            (_store/views/read_sets.pxd). A claim on the read set is only reported; TENURE.READ waits for it
     In both, a `PinRequest` may follow the read set. Release b13d4274 ignores it. TENURE.LOOK then fails like TENURE.READ.
         -> an array with the page, or with only the values; the state's version; the reader's time; and a `PinOutcome`
+    TENURE.LASTING key [key ...]
+        -> the value of each key, nil if it is missing, or 0 if a client must not keep it under a lease: it has a TTL, or is
+           large or a collection (_store/client_leases.pyx). The reply ends early once it is about a page long
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
@@ -358,6 +361,24 @@ cdef void tenure_look(Call* c) noexcept nogil:
         read_and_validate(c)
 
 
+cdef void tenure_lasting(Call* c) noexcept nogil:
+    cdef size_t begin = c.reply.size
+    cdef const Item* item
+    cdef uint32_t i = 1
+    while i < c.count and c.reply.size - begin <= PAGE_BYTES:
+        item = read_key(c, c.arguments[i])
+        if item == NULL:
+            reply_nil(c)
+        elif item.type == TYPE_STRING and expiry_of(item) == 0 and value_bytes(c.base, item).size <= PAGE_BYTES:
+            reply_bulk(c, value_bytes(c.base, item))
+        else:
+            reply_integer(c, 0)
+        i += 1
+    insert_array_header(c, begin, i - 1)
+
+
+declare(b"tenure.lasting", tenure_lasting, -2, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
+        b"Returns values that only a write can change, for tenure's own clients.")
 declare(b"tenure.look", tenure_look, -2, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
         b"Checks earlier reads, for tenure's own clients.")
 declare(b"tenure.read", tenure_read, 6, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",

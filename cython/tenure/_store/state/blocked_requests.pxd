@@ -6,7 +6,7 @@
 # changed nothing, and is sent to the next leader when leadership changes.
 #
 #     signal     a touched key, and the last waiter id that was retried for that key; the next higher waiter id is retried next
-#     held       a waiter for a turn or a claim (held_writes.pyx)
+#     held       a waiter for a turn, a claim or a client's lease (held_writes.pyx)
 #     lane       the held requests of one connection. Only the first has keys; each of the others is retried once it is first.
 #
 # Adding, waking or removing a waiter takes logarithmic time for each of its keys. Only the store's writer uses the table.
@@ -51,7 +51,7 @@ cdef struct BlockedRequests:
     Treap deadlines               # by deadline, then by waiter id. A deadline that has been found to be over counts as 0.
     Vec[Signal] signals
     size_t held_count
-    bint may_hold                 # a turn or a held request may exist, so every request must be checked
+    bint may_hold                 # a turn, a lease or a held request may exist, so every request must be checked
     uint32_t wake_on_delete       # the number of waiters with `wake_on_delete`
     Waiter* retrying              # the waiter that is being retried; the table frees it
     bint timed_out                # the waiter in `retrying` is being retried because it has timed out
@@ -71,6 +71,8 @@ cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key n
 # These return the waiter with the lowest waiter id; null if there is none.
 cdef const Waiter* blocked_first_for_key(const BlockedRequests* w, uint32_t database, Key key) noexcept nogil
 cdef const Waiter* blocked_first_in_lane(const BlockedRequests* w, uint64_t lane) noexcept nogil
+# Returns the waiter that follows `waiter` in its lane; null if there is none.
+cdef const Waiter* blocked_next_in_lane(const BlockedRequests* w, const Waiter* waiter) noexcept nogil
 # INT64_MAX if no waiter has a deadline.
 cdef int64_t blocked_earliest_deadline_ms(const BlockedRequests* w) noexcept nogil
 

@@ -148,6 +148,10 @@ cdef const Waiter* blocked_first_in_lane(const BlockedRequests* w, uint64_t lane
     return waiter_at(treap_find(&w.keys, lane, 0))
 
 
+cdef const Waiter* blocked_next_in_lane(const BlockedRequests* w, const Waiter* waiter) noexcept nogil:
+    return waiter_at(treap_find(&w.keys, waiter.lane, waiter.waiter_id + 1))
+
+
 cdef int64_t blocked_earliest_deadline_ms(const BlockedRequests* w) noexcept nogil:
     cdef const Waiter* first = waiter_at(treap_first(&w.deadlines))
     return first.deadline_ms if first != NULL else INT64_MAX

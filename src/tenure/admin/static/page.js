@@ -7,6 +7,7 @@ import { showGroups } from "./groups.js";
 import { showLatencies } from "./latency.js";
 import { askForLeader } from "./leader.js";
 import { noteHealth, review } from "./messages.js";
+import { showPrefixes } from "./prefixes.js";
 import { authorization, session, token } from "./session.js";
 import { showStore } from "./store.js";
 
@@ -33,6 +34,7 @@ async function refresh() {
   isSilent = false;
   last = { group, time: new Date() };
   showGroups(group);
+  showPrefixes(group);
   byId("group").hidden = Boolean(group.store);
   if (group.store) {
     showStore(group);

@@ -1,0 +1,9 @@
+from typing import Final
+
+from tenure._store.machine import KeyValueMachine
+
+LEVEL: Final[int]
+
+def allow_client_leases(machine: KeyValueMachine) -> None: ...
+def client_leases_of(machine: KeyValueMachine) -> tuple[dict[bytes, int], int]: ...
+def simulate_lease_clock(machine: KeyValueMachine, now_ns: int) -> None: ...
