@@ -44,6 +44,7 @@ def parse_arguments() -> argparse.Namespace:
         ("commits", "one fault at one step of a commit over groups", "deployments or workloads"),
         ("bystanders", "the latency of calls beside contenders", "deployments or scenarios"),
         ("mirrors", "watches and settings over groups, with failovers and restores", "deployments or workloads"),
+        ("leases", "reads under read_mostly over connections", "deployments"),
         ("pins", "snapshots and listings over connections", "deployments"),
     ]:
         search = searches.add_parser(name, parents=[common], help=description)
@@ -64,7 +65,7 @@ def run_search(arguments: argparse.Namespace, simulations: list[Simulation]) -> 
     if arguments.search == "all":
         yield from run_steps(simulations, Case("steps", arguments.first_seed), "*")
         seeds = range(arguments.first_seed, arguments.first_seed + FULL_SEED_COUNT)
-        for search in ("deployments", "bystanders", "commits", "mirrors", "pins", "replacements", "random"):
+        for search in ("deployments", "bystanders", "commits", "mirrors", "leases", "pins", "replacements", "random"):
             count = CYCLIC_SEED_COUNT if search in CYCLIC_SEARCHES else FULL_SEED_COUNT
             yield from run_cases(simulations, [Case(search, seed) for seed in seeds[:count]])
     elif arguments.search == "steps":

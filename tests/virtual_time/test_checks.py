@@ -93,6 +93,8 @@ PLANTED_BUGS = [
     ("a watch skips or repeats a change", "resume_at_any_cursor", Case("mirrors", only="groups,Mirrors")),
     ("a fresh cursor is refused", "forget_first_group", calm("Mirrors", "groups")),
     ("settings show half of a transaction", "read_groups_apart", Case("mirrors", only="served,Triplets")),
+    ("a read is older than what was seen before it", "use_whole_leases", Case("leases", faults="none")),
+    ("a read is older than what was seen before it", "keep_values_in_a_new_period", Case("leases", faults="none")),
     ("a reader mixes two states", "trust_lost_pins", Case("pins")),
     ("a reader sees a key that had expired before it began", "read_at_the_logged_time", Case("pins", faults="none")),
     ("a setting went back", "show_random_settings", calm("Settings")),

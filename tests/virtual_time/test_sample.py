@@ -65,6 +65,13 @@ def test_mirrors_and_settings_follow_groups_through_failovers_and_restores(simul
 
 
 @pytest.mark.long(keep=1)
+@pytest.mark.parametrize("seeds", [range(1), range(1, 20)], ids=str)
+def test_reads_from_a_clients_memory_are_never_stale(simulation, seeds):
+    counts = expect_no_failure(run_cases([simulation], [Case("leases", seed) for seed in seeds])).counts
+    assert min(counts["reads from a client's memory"], counts["changes watched"]) > 0
+
+
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("seeds", [range(1, 2), range(2, 20)], ids=str)
 def test_readers_over_connections_see_one_state_with_or_without_their_pins(simulation, seeds):
     counts = expect_no_failure(run_cases([simulation], [Case("pins", seed) for seed in seeds])).counts

@@ -35,6 +35,7 @@ def main() -> None:
         "commits": commit_run.run,
         "bystanders": scenarios.run,
         "mirrors": mirror_run.run,
+        "leases": connection_runs.run_leases,
         "pins": connection_runs.run_pins,
         "steps": procedures.run,
         "deployments": deployments.run,

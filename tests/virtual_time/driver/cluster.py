@@ -34,6 +34,7 @@ class Cluster:
 
     max_lag_entries = 30  # of a healthy member
     cancel_chance = 0.0
+    read_mostly = ()  # of the remote clients
     has_admin_endpoints = may_differ = False
 
     def __init__(self, choices: random.Random, deployment: str, voter_count: int) -> None:

@@ -1,4 +1,4 @@
-"""The search "pins", in which clients of `tenure.connect` read beside writes, expiries and faults."""
+"""The searches "pins" and "leases", in which clients of `tenure.connect` read beside writes, expiries and faults."""
 
 import time
 
@@ -8,6 +8,7 @@ from tests.virtual_time.driver.findings import counts
 from tests.virtual_time.driver.machine import Machine
 from tests.virtual_time.driver.random_run import REMOTE_CLIENT_NODES, RandomRun
 from tests.virtual_time.driver.request import Request
+from tests.virtual_time.driver.workloads.leases import PREFIXES, LeasedCounters
 from tests.virtual_time.driver.workloads.pins import PinnedReaders
 from tests.virtual_time.driver.world import MILLISECOND
 
@@ -78,6 +79,30 @@ class PinRun(ConnectionRun):
         engines = [group for machine in self.members if machine.is_up for group in machine.engine.groups]
         counts["pins dropped early"] += pin_counts(engine.state_machine for engine in engines)["dropped"]
         super()._heal()
+
+
+class LeaseRun(ConnectionRun):
+    """In two runs of three, the clients' clocks are as slow as they may be, and the members' as fast."""
+
+    read_mostly = PREFIXES
+    fault_count = 8
+
+    def _choose_workloads(self) -> None:
+        self.workloads = [LeasedCounters(self)]
+
+    def _choose_faults(self) -> None:
+        self.faults = [*FAULTS, operations.transfer_leadership, processes.restart]
+
+    def _choose_hardware(self) -> None:
+        super()._choose_hardware()
+        if self.request.seed // len(DEPLOYMENTS) % 3 < 2:
+            for number, node in enumerate(world.nodes[1:], 1):
+                node.clock_rate = 7 / 8 if number in REMOTE_CLIENT_NODES else 9 / 8
+
+
+def run_leases(request: Request) -> None:
+    request.check_names(list(DEPLOYMENTS))
+    LeaseRun(request).run()
 
 
 def run_pins(request: Request) -> None:

@@ -139,15 +139,15 @@ class Machine:
 
     def open(self) -> tuple:
         """Return the values for `store` and `api`."""
-        deployment = self.cluster.deployment
+        deployment, nodes, read_mostly = self.cluster.deployment, self.cluster.member_nodes, self.cluster.read_mostly
         redis = f"{host_of(self.number)}:{REDIS_PORT}"
         member = {"member_id": self.member_id, "members": self.peers, "config": self.config}
         admin = self.admin_address if self.cluster.has_admin_endpoints else None
         if deployment == "served":
-            store = connect_to_groups(self.cluster.member_nodes) if self.member_id is None else ServedMembers(self)
+            store = connect_to_groups(nodes, read_mostly) if self.member_id is None else ServedMembers(self)
             return store, getattr(store, "api", store)
         if self.member_id is None:
-            store = tenure.connect([f"{host_of(node)}:{REDIS_PORT}" for node in self.cluster.member_nodes])
+            store = tenure.connect([f"{host_of(node)}:{REDIS_PORT}" for node in nodes], read_mostly=read_mostly)
         elif deployment == "open":
             store = tenure.open(self.directory, cluster=self.cluster_name, redis=redis, admin=admin, **member)
         elif deployment == "class":

@@ -31,10 +31,9 @@ def addresses_of(group: int, node: int) -> MemberAddresses:
     return MemberAddresses(f"127.0.0.{node}:{7101 + group}", f"127.0.0.{node}:{7121 + group}", group=group)
 
 
-def connect_to_groups(nodes: list[int]):
-    return tenure.connect(
-        "+".join(",".join(addresses_of(group, node).redis for node in nodes) for group in range(GROUPS))
-    )
+def connect_to_groups(nodes: list[int], read_mostly: tuple[bytes, ...] = ()):
+    addresses = "+".join(",".join(addresses_of(group, node).redis for node in nodes) for group in range(GROUPS))
+    return tenure.connect(addresses, read_mostly=read_mostly)
 
 
 def settings_of(machine, group: int) -> Settings:

@@ -1,9 +1,10 @@
 """Bugs in what clients of `tenure.connect` read."""
 
-from tests.virtual_time.driver.planted.planting import instead_of
+from tests.virtual_time.driver.planted.planting import at_start, instead_of
 
 from tenure._api.checked_state import CheckedState
 from tenure._api.pins import Pin
+from tenure._remote import leases
 
 
 @instead_of(CheckedState, "_pinned_command")
@@ -17,3 +18,18 @@ def trust_lost_pins(pinned_command, state, *arguments):
 def read_at_the_logged_time(command, pin, *arguments):
     pin.time_ms = 1
     return command(pin, *arguments)
+
+
+@at_start
+def use_whole_leases() -> None:
+    """Leave no margin for the clocks' rates."""
+    leases.USABLE_SHARE = 1
+
+
+@instead_of(leases.ClientLeases, "_renew")
+async def keep_values_in_a_new_period(renew, client_leases, *arguments):
+    values = {lease.prefix: lease.values for lease in client_leases.leases}
+    granted = await renew(client_leases, *arguments)
+    for prefix, lease in granted.items():
+        lease.values.update(values[prefix])
+    return granted

@@ -11,11 +11,13 @@ from tests.virtual_time.driver.machine import REDIS_PORT, host_of
 from tenure import errors
 
 CONNECT_TIMEOUT_S = 2
+MAX_REDIRECTIONS = 60
 # The store's errors with the same meaning, so that `Call` knows whether a write may have taken effect.
 ERRORS = {
     b"CLUSTERDOWN": errors.Timeout,
     b"ERR the command was executed, but there is no memory": errors.OutcomeUnknown,
     b"EXECABORT": errors.Timeout,
+    b"MOVED": errors.NotLeader,
     b"OOM not enough memory": errors.Overloaded,  # no run fills the store, so any other OOM is unexpected
     b"TRYAGAIN": errors.Timeout,
     b"UNKNOWN": errors.OutcomeUnknown,
@@ -30,7 +32,8 @@ def encode(command: list[bytes]) -> bytes:
 class RedisConnection:
     """Connects to a random member when it first sends, and again after a failure."""
 
-    def __init__(self, cluster, choices: random.Random) -> None:
+    def __init__(self, cluster, choices: random.Random, port: int = REDIS_PORT) -> None:
+        self._port = port
         self._cluster = cluster
         self._random = choices
         self._socket = None
@@ -46,7 +49,7 @@ class RedisConnection:
         if self._socket is None:
             member = self._random.choice(self._cluster.members)
             try:
-                self._socket = socket.create_connection((host_of(member.number), REDIS_PORT), CONNECT_TIMEOUT_S)
+                self._socket = socket.create_connection((host_of(member.number), self._port), CONNECT_TIMEOUT_S)
             except OSError as error:
                 raise errors.Timeout(f"no connection: {error}") from None
         self._socket.settimeout(timeout_s)
@@ -58,6 +61,15 @@ class RedisConnection:
             raise Disconnected
         with self._closing_on_failure():
             return self._read_value()
+
+    def ask_following_redirections(self, command: list[bytes], timeout_s: float):
+        """With several groups, only a leader answers. This tries members until one does."""
+        for _ in range(MAX_REDIRECTIONS):
+            self.send([command], timeout_s)
+            with contextlib.suppress(errors.NotLeader):
+                return self.reply()
+            self.close()
+        raise errors.Timeout("every member has redirected the command")
 
     def has_input(self, timeout_s: float) -> bool:
         poll = select.poll()
