@@ -6,15 +6,19 @@ operation or to compare runs; `tenure bench` checks the same operations against 
 
 import contextlib
 import os
+import subprocess
+import sys
 import time
 from itertools import islice
 
 import pytest
 
+import tenure
 from tenure._bench.live import KEY_SPACE, LiveMember
 from tenure._bench.processes import Remote, RemoteFailure, close_all
 from tenure._bench.skeleton import READ, WRITE
 from tenure._bench.skeleton_cluster import BareMember
+from tenure._observation.leased_prefixes import client_read_counts
 from tenure.coordinator import Coordinator
 from tenure.engine._network.ports import reserved_ports
 from tenure.errors import NotLeader, TenureError
@@ -28,6 +32,12 @@ RATIO_ROUNDS = 101
 READS = pytest.mark.benchmark(group="reads", warmup=True, warmup_iterations=200)
 LISTINGS = pytest.mark.benchmark(group="listings")
 LISTED = {b"listed/%04d" % number: VALUE for number in range(1000)}
+SERVED_MEMBER = """
+import sys, tenure
+with tenure.open(sys.argv[1], redis="127.0.0.1:0") as store:
+    print(store.engine.redis_address, flush=True)
+    sys.stdin.read()
+"""
 
 
 @contextlib.contextmanager
@@ -137,6 +147,33 @@ def test_get_on_a_follower(plotted, follower):
 @READS
 def test_get_on_a_follower_with_a_grant(plotted, holder):
     assert plotted("get, grant", holder.coordinator.kv.get, KEY) == VALUE
+
+
+@pytest.fixture(scope="module")
+def redis_address(tmp_path_factory):
+    """The address of a store with one member, in another process."""
+    command = [sys.executable, "-c", SERVED_MEMBER, str(tmp_path_factory.mktemp("served"))]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as member:
+        yield member.stdout.readline().strip()
+
+
+@READS
+def test_get_over_a_connection(plotted, redis_address):
+    with tenure.connect(redis_address, timeout=LIMIT_S) as store:
+        store.set(KEY, VALUE)
+        assert plotted("get, connect", store.get, KEY) == VALUE
+
+
+@READS
+def test_get_over_a_connection_with_read_mostly(plotted, redis_address):
+    with tenure.connect(redis_address, timeout=LIMIT_S, read_mostly=[KEY]) as store:
+        store.set(KEY, VALUE)
+        deadline = time.monotonic() + LIMIT_S
+        while store.get(KEY) and not client_read_counts(store._groups.backends)[0]:
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"the client got no lease within {LIMIT_S} s")
+            time.sleep(0.02)
+        assert plotted("get, read_mostly", store.get, KEY) == VALUE
 
 
 @READS

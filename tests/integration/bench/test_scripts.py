@@ -46,6 +46,7 @@ ENDS = {
     "machine_read": r"ratio +\d",
     "memory": r"bytes, process +\d",
     "postgresql": r"megabytes during 300 writes: \d",
+    "read_mostly": r"a write every 60 s +\d",
     "replicated": r"64 callers: dispatch +[1-9]",
     "resp": r"lease hits [1-9]",
     "segments": r"60 KiB +\d",
@@ -101,7 +102,7 @@ def test_replicated_benchmark_can_compare_against_another_build(tmp_path):
 
 def test_the_microbenchmarks_run_without_timing(tmp_path):
     printed = run("-m", "pytest", FOLDER, "--benchmark-disable", "-p", "no:cacheprovider", cwd=tmp_path)
-    assert re.search(r"\b44 passed in\b", printed), printed
+    assert re.search(r"\b46 passed in\b", printed), printed
 
 
 def test_the_microbenchmarks_print_reads_side_by_side_and_save_them(tmp_path):
@@ -112,7 +113,8 @@ def test_the_microbenchmarks_print_reads_side_by_side_and_save_them(tmp_path):
     saved = {name: case["stats"] for name, case in cases.items()}
     from_memory = ["test_lease_read", "test_get_on_the_leader", "test_get_with_max_age_on_a_follower"]
     from_memory += ["test_get_on_a_follower_with_a_grant", "test_get_of_lmdb"]
-    by_quorum = ["test_linearizable_read_by_read_index", "test_get_on_a_follower"]
+    from_memory += ["test_get_over_a_connection_with_read_mostly"]
+    by_quorum = ["test_linearizable_read_by_read_index", "test_get_on_a_follower", "test_get_over_a_connection"]
     assert [name for name in (*from_memory, *by_quorum) if name not in table] == []
     assert max(saved[name]["min"] for name in from_memory) < min(saved[name]["min"] for name in by_quorum)
     assert (tmp_path / "reads.png").read_bytes().startswith(b"\x89PNG")
