@@ -229,3 +229,27 @@ def test_class_defined_after_the_model_hides_a_secret_and_keeps_the_digits_of_a_
     assert published(define()).is_secret
     stored = b'{"login": {"password": "a", "credit": 1.00000000000000000001}}'
     assert read(define(), stored).value.login.credit == Decimal("1.00000000000000000001")
+
+
+def test_pydantic_model_depends_only_on_the_keys_of_its_fields_unless_it_can_see_others():
+    pydantic = pytest.importorskip("pydantic")
+
+    class Plain(pydantic.BaseModel, alias_generator=str.upper):
+        size: int = 1
+        host: str = pydantic.Field("", validation_alias=pydantic.AliasChoices("server", pydantic.AliasPath("mail", 0)))
+
+    class Keeps(Plain, extra="allow"): ...
+
+    class Rejects(Plain, extra="forbid"): ...
+
+    class Renames(Plain):
+        rename = pydantic.model_validator(mode="before")(classmethod(lambda _, values: values))
+
+    class Initializes(Plain):
+        def __init__(self, **values):
+            super().__init__(SIZE=len(values))
+
+    assert ModelBuilder(Plain).names == {"size", "SIZE", "host", "server", "mail"}
+    assert ModelBuilder(pydantic.dataclasses.dataclass(make_dataclass("Sizes", [("size", int)]))).names == {"size"}
+    for model in (Keeps, Rejects, Renames, Initializes, pydantic.RootModel[dict[str, int]], pydantic.RootModel[Keeps]):
+        assert ModelBuilder(model).names is None, model

@@ -63,10 +63,15 @@ def first_field_key(name: str, field: Any) -> str:
 
 def may_read(model: Any, key: str) -> bool:
     """Whether a pydantic model reads `key`. A model that ignores extra keys reads only its field names and aliases."""
-    config = getattr(model, "model_config", None) or getattr(model, "__pydantic_config__", {})
-    if config.get("extra") in ("allow", "forbid"):
+    if minds_extra_keys(model):
         return True
     return any(key in keys_read_for(name, field) for name, field in pydantic_fields_of(model).items())
+
+
+def minds_extra_keys(model: Any) -> bool:
+    """Whether a pydantic model keeps or rejects the keys that belong to no field."""
+    config = getattr(model, "model_config", None) or getattr(model, "__pydantic_config__", {})
+    return config.get("extra") in ("allow", "forbid")
 
 
 def keys_read_for(name: str, field: Any) -> frozenset[str]:
