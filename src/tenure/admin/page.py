@@ -158,7 +158,7 @@ class Page:
         if not isinstance(self._report, StoreReport):
             return self._report._page_groups()
         groups = self._report.store._groups
-        groups.attach()
+        (groups.whole or groups).attach()
         return groups
 
 

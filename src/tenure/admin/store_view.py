@@ -18,14 +18,15 @@ __all__: list[str] = []
 def store_view(report: StoreReport, summaries: StoreSummaries, *, shows_names: bool) -> dict[str, object]:
     """Like `GroupView.current`, but return an overview of the backend instead of a list of members."""
     groups, overview = report.store._groups, report.backend.monitor.overview()
-    if len(groups.backends) == 1:
+    if len((whole := groups.whole or groups).backends) == 1:
         status = report.status(shows_names=shows_names)
         summary, error = StoreSummary(status, {}), status["error"]
     else:
-        overview = overview._replace(facts=())  # they are those of the first group
+        if whole is groups:
+            overview = overview._replace(facts=())  # they are those of the first group
         try:
-            groups.attach()
-            summary, error = summaries.current(groups, shows_names=shows_names), None
+            whole.attach()
+            summary, error = summaries.current(whole, shows_names=shows_names), None
         except TenureError as failure:  # the store is closed
             summary, error = StoreSummary({}, {}), str(failure)
     service = [summary.service]

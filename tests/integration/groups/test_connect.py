@@ -261,7 +261,7 @@ def test_client_can_use_other_groups_while_one_is_down(shop):
         assert store.increment(shop.name_in(1, "alone")) == 1
 
 
-def test_g1_admin_page_cannot_edit_another_groups_key(shop, store):
+def test_g1_admin_page_never_writes_a_key_to_the_wrong_group(shop, store):
     def switch(address, key):
         body = json.dumps({"database": 0, "key": key.encode().hex(), "expected": "true"}).encode()
         headers = {"Authorization": f"Bearer {ADMIN_TOKEN}", "Content-Type": "application/json"}
@@ -276,11 +276,11 @@ def test_g1_admin_page_cannot_edit_another_groups_key(shop, store):
     own, foreign = shop.name_in(1, "flag"), shop.name_in(2, "flag")
     command = [*TENURE, "page", "--url", shop.file, "--of", own, "--port", 0, "--token-file", "admin_token_file"]
     with Process(command, stdout=subprocess.PIPE, text=True, cwd=shop.folder) as page:
-        for address in (f"http://{shop.address(2, 'admin')}/", page.read_line().strip()):
-            store[own] = store[foreign] = b"true"
-            switch(address, own)
-            assert "belongs to another group" in switch(address, foreign)
-            assert store.get_many([own, foreign]) == [b"false", b"true"]
+        store[own] = store[foreign] = b"true"
+        switch(address := page.read_line().strip(), own)
+        assert "belongs to another group" in switch(address, foreign)
+        assert store.get_many([own, foreign]) == [b"false", b"true"]
+    wait_until(lambda: switch(f"http://{shop.address(2, 'admin')}/", foreign) and store[foreign] == b"false")
 
 
 def test_selecting_a_group_returns_self_for_a_single_group_store(tmp_path):

@@ -30,6 +30,13 @@ from tenure.prometheus import Collector
 BEARER = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
 
 
+@pytest.fixture(autouse=True)
+def patient_pages(monkeypatch):
+    """Keep the pages of this process from leaving out a group that is merely slow."""
+    for name in ("admin.page_groups.INSPECT_TIMEOUT_S", "admin.edits.INSPECT_TIMEOUT_S"):
+        monkeypatch.setattr(f"tenure.{name}", HANG_S)
+
+
 def model_of(prefix, keys, seen):
     """Return a model with one number for each key. It adds the values of each instance to `seen`."""
     record = {"__post_init__": lambda instance: seen.append(dataclasses.astuple(instance))}
@@ -141,6 +148,24 @@ def test_schedule_has_one_record_and_runs_once_with_and_without_of(stores, monke
     assert [group for group in groups if record in group] == [elsewhere if has_record else store.of(record)]
 
 
+@pytest.mark.parametrize("stem", ["tenure:schedule:", "tenure:schedule-request:"])
+def test_record_that_an_earlier_release_left_in_another_group_can_be_read_and_deleted(stores, stem):
+    (store, _), (name, *keys) = stores, fresh_keys()
+    key = stem + name
+    elsewhere = next(group for group in map(store.of, keys) if group is not store.of(key))
+    deletions = [
+        lambda: store.delete(key) == 1,
+        lambda: asyncio.run(store.aio.delete(key)) == 1,
+        lambda: store.set_many(dict.fromkeys(keys, b"1")) or store.delete(key, *keys) == len(keys) + 1,
+    ]
+    for delete in deletions:
+        elsewhere[key] = b"{}"
+        assert list(store.keys(key)) == [key.encode()]
+        assert (store[key], asyncio.run(store.aio.get(key)), key in store) == (b"{}", b"{}", True)
+        assert delete()
+        assert (list(store.keys(key)), store.get(key), store.delete(key)) == ([], None, 0)
+
+
 def declare_in_each_group(store, view):
     """Declare a schedule for each group through one group's `view`. Returns their names once they have records."""
     records = [key_in(group, f"tenure:schedule:{fresh_keys()[0]}") for group in range(GROUPS)]
@@ -188,22 +213,34 @@ def test_every_listed_count_of_a_limit_can_be_read_and_deleted(stores):
 
 @pytest.mark.long
 def test_group_that_is_down_holds_up_no_settings_and_no_schedules_of_the_others(tmp_path, monkeypatch):
+    pydantic = pytest.importorskip("pydantic")
     monkeypatch.setattr("tenure._services.schedules.runner.SETTLING_S", 0)
     prefix, (*keys, _) = setting_keys()
+    alias, field = (key.removeprefix(prefix) for key in keys)
+    aliased = pydantic.create_model("Flags", **{field: (int, pydantic.Field(0, alias=alias))})
     with ServedGroups(tmp_path, (1, 1, 1)) as shop, shop.connect() as store:
         running = store.settings(prefix, model_of(prefix, keys, seen := []))
+        validated = store.settings(prefix, aliased)
         *names, lost = declare_in_each_group(store, view := store.of(keys[0]))
         command = ("schedules", "--url", shop.file, "--of", keys[0], "--json", "--timeout", 3)
         assert all(name in run(*command) for name in (*names, lost))
         shop.kill(3)
         store.set_many(dict.fromkeys(keys, b"7"))
-        wait_until(lambda: getattr(running, keys[0].removeprefix(prefix)) == 7)
+        wait_until(lambda: getattr(running, alias) == getattr(validated, field) == 7)
         with shop.connect() as worker:
-            assert getattr(worker.settings(prefix, model_of(prefix, keys, seen)), keys[1].removeprefix(prefix)) == 7
+            assert getattr(worker.settings(prefix, aliased), field) == 7
+            assert getattr(worker.settings(prefix, model_of(prefix, keys, seen)), field) == 7
         assert set(seen) == {(0, 0), (7, 7)}
         wait_until(lambda: scraped_schedules(view) == set(names))
         printed = run(*command)
         assert all(text in printed for text in (*names, "the schedules in group 2 are missing"))
+        monkeypatch.setattr("tenure.admin.page_groups.INSPECT_TIMEOUT_S", 4)  # the page waits for the dead group
+        with tenure.admin.serve(view, token=ADMIN_TOKEN) as endpoint:
+            wait_until(lambda: ask(endpoint, "/page/group")[1].get("missing_groups") == [2])
+            listing = wait_until(
+                lambda: (got := ask(endpoint, "/page/service", {}, BEARER)[1]).get("missing_groups") == [2] and got
+            )
+        assert {row["name"] for row in listing["schedules"]} == set(names)
 
 
 def test_abandoned_store_and_its_views_are_freed_without_a_garbage_collection(shop):
