@@ -24,7 +24,10 @@ class ServedCluster(MemberProcesses):
     Attributes:
         file: the initial members' settings file.
         arguments: each member's `tenure serve` arguments.
+        program: the `tenure` command that the members run.
     """
+
+    program: Sequence[str] = TENURE
 
     def __init__(
         self,
@@ -59,7 +62,7 @@ class ServedCluster(MemberProcesses):
 
     def launch(self, id: int) -> MemberProcess:
         environment = os.environ | {"PYTHONPATH": str(PACKAGES)}
-        command = [*TENURE, "serve", *self.arguments[id], "--until-input-ends"]  # exit when this process does
+        command = [*self.program, "serve", *self.arguments[id], "--until-input-ends"]  # exit when this process does
         return MemberProcess(command, log=self.log(id), env=environment)
 
     def status(self, id: int) -> dict[str, Any] | None:

@@ -3,15 +3,16 @@
 import contextlib
 import json
 import re
+import shlex
 from dataclasses import make_dataclass
 from functools import partial
 from types import SimpleNamespace
 
 import pytest
 from tests.harness.machines import machines
-from tests.harness.product_timeouts import ENDLESS_S, lengthen
+from tests.harness.product_timeouts import ENDLESS_S, PATIENT_TENURE, lengthen
 from tests.harness.served_groups import ServedGroups
-from tests.harness.timing import FAILOVER
+from tests.harness.timing import FAILOVER, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.services.runs import run_here
 
@@ -25,21 +26,36 @@ from .endpoints import BEARER, TOKEN, ask
 pytestmark = [pytest.mark.long, pytest.mark.uninstrumented]
 
 
-@pytest.fixture(scope="module")
-def shop(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("shop")
+def groups_with_token(folder, sizes, config):
     (folder / "token").touch(0o600)
     (folder / "token").write_text(TOKEN)
-    with ServedGroups(folder, (3, 3, 3), config=FAILOVER, settings={"admin_token_file": "token"}) as served:
+    return ServedGroups(folder, sizes, config=config, settings={"admin_token_file": "token"})
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory):
+    """Groups that notice an outage quickly. They may also take a stall for one, and refuse what the page asks."""
+    with groups_with_token(tmp_path_factory.mktemp("shop"), (3, 3, 3), FAILOVER) as served:
+        yield served
+
+
+@pytest.fixture(scope="module")
+def steady(tmp_path_factory):
+    """Groups whose pages wait for each other, for tests in which every click must succeed."""
+    served = groups_with_token(tmp_path_factory.mktemp("steady"), (1, 1, 1), STABLE)
+    served.program = PATIENT_TENURE
+    with served:
         yield served
 
 
 @pytest.fixture
-def store(shop, monkeypatch):
+def store(request, monkeypatch):
+    """A client of the groups that the test uses."""
+    served = request.getfixturevalue("steady" if "steady" in request.fixturenames else "shop")
     monkeypatch.setattr("tenure._services.settings.catalog.SETTLING_S", 0)
     lengthen(monkeypatch)
-    shop.wait_for_maps()
-    with shop.emptied().connect() as connected:
+    served.wait_for_maps()
+    with served.emptied().connect() as connected:
         yield connected
 
 
@@ -70,17 +86,17 @@ def expect_all_groups(page, shop):
     assert links == [page_of(shop, id) for id in range(1, 10)]
 
 
-def test_one_members_page_changes_the_keys_settings_locks_and_jobs_of_all_groups(page, shop, store):
-    flag, report, lock = shop.name_in(1, "ä & #"), shop.name_in(2, "report"), shop.name_in(2, "import")
-    keys = [shop.name_in(group, "shop/size") for group in range(3)]
-    record = shop.name_in(1, "tenure:schedule:nightly")
+def test_one_members_page_changes_the_keys_settings_locks_and_jobs_of_all_groups(page, steady, store):
+    flag, report, lock = steady.name_in(1, "ä & #"), steady.name_in(2, "report"), steady.name_in(2, "import")
+    keys = [steady.name_in(group, "shop/size") for group in range(3)]
+    record = steady.name_in(1, "tenure:schedule:nightly")
     job = record.removeprefix("tenure:schedule:")
     store.set_many({flag: b"false", report: b"x" * 9000 + b"the end"})
     run_here(store.every("@daily", name=job, take_part=False)(lambda: None))
     sizes = store.settings("shop/", make_dataclass("Sizes", [(key.removeprefix("shop/"), int, 1) for key in keys]))
     store.lock(lock, ttl=ENDLESS_S).acquire().detach()
     page.on("dialog", lambda dialog: dialog.accept())
-    unlock(page, page_of(shop, 1))
+    unlock(page, page_of(steady, 1))
 
     page.get_by_role("switch", name=flag).click()
     expect(page.locator("#key-message")).to_have_text(f"{flag} is now true.")
@@ -126,10 +142,10 @@ def test_every_member_lists_the_keys_of_all_groups_alike(shop, store):
             assert opened()[0] == 401
 
 
-def test_record_outside_its_owners_group_is_listed_and_opened_from_a_third(page, shop, store):
-    record = shop.name_in(1, "tenure:schedule:stray")
-    store.of(shop.name_in(2))[record] = b"x" * 2000 + b"the end"
-    unlock(page, page_of(shop, 1))
+def test_record_outside_its_owners_group_is_listed_and_opened_from_a_third(page, steady, store):
+    record = steady.name_in(1, "tenure:schedule:stray")
+    store.of(steady.name_in(2))[record] = b"x" * 2000 + b"the end"
+    unlock(page, page_of(steady, 1))
     press(page, "Open", record)
     expect(page.locator("#viewer-text")).to_contain_text("the end")
 
@@ -245,11 +261,12 @@ def test_page_reaches_groups_on_other_machines_with_the_credentials_of_init(brow
         members = laptop.home / "tenure-cluster/members"
         # Keep one member of each group, each on another machine. The tags b, c and a belong to the groups 0, 1 and 2.
         head, *tables = re.split(r"^(?=\[)", (file := members / "cluster.toml").read_text(), flags=re.MULTILINE)
-        file.write_text(head + "".join(table for table in tables if not re.match(r"\[members\.[^159]", table)))
+        kept = "".join(table for table in tables if not re.match(r"\[members\.[^159]", table))
+        file.write_text(f"{head}{kept}\nelection_timeout_s = 5\n")  # in [config]; a stall is then no outage
         for host, id in zip(hosts, (1, 5, 9), strict=True):
             host.receive(members)
             host.run("chmod 600 members/*; mkdir -p /var/lib/tenure")
-            host.start(f"exec tenure serve members/cluster.toml --id {id}")
+            host.start(f"exec {shlex.join(PATIENT_TENURE)} serve members/cluster.toml --id {id}")
         laptop.run(f"tenure status --wait 60 --url {file}")
         (laptop.home / "program.py").write_text(SERVICE)
         laptop.start(f"exec python program.py {'+'.join(f'{host.address}:{7120 + host.id}' for host in hosts)}")
