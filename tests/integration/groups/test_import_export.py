@@ -109,7 +109,7 @@ def test_founded_groups_commit_together_without_a_trial(target):
 def test_founders_with_different_feature_levels_reject_each_other(tmp_path, monkeypatch):
     shop = ServedGroups(tmp_path, (2,), config=SHORT_PROMISES)
     run("restore", "--empty", "--after", 1000, shop.file, "--id", 1)
-    monkeypatch.setattr(empty_store, "KINDS", empty_store.KINDS - 1)
+    monkeypatch.setattr(empty_store, "LEVEL", empty_store.LEVEL - 1)
     run("restore", "--empty", "--after", 1000, shop.file, "--id", 2)
     with contextlib.closing(shop):
         shop.start_all()
