@@ -208,6 +208,22 @@ def test_leased_keys_do_not_push_out_all_others():
     assert sum(leader.view.get(b"f/%d" % number) is None for number in range(700)) > 50
 
 
+def test_write_to_a_cache_that_is_full_of_leased_keys_is_neither_refused_nor_evicted():
+    leader = Grantor()
+    leader.machine._host.limit(8 << 20, EVICTION_POLICIES.index("allkeys-lru"), 1)
+    for number in range(900):
+        leader.command(f"SET f/{number} {'x' * 10_000}")
+        leader.advance(10)
+    leader.advance(2000)
+    leader.lease()
+    for number in range(40):
+        assert leader.reply(f"SET other/{number} {'x' * 10_000}") == OK
+        leader.advance(10)
+    leader.advance(LEASE_MS)
+    assert sum(leader.view.get(b"f/%d" % number) is not None for number in range(900)) + 40 < (8 << 20) / 10_000
+    assert all(leader.view.get(b"other/%d" % number) for number in range(40))
+
+
 # ----------------------------------------------------------------------------------------- transactions over groups
 
 
