@@ -277,6 +277,24 @@ def test_only_writes_under_the_prefix_wait(scene):
     assert scene.reader.get("f/a") == b"2"
 
 
+@pytest.mark.parametrize("member", [1, 2], ids=["leader", "follower"])
+def test_locks_do_not_wait_behind_an_ephemeral_key_under_the_prefix(scene, member):
+    async def take(client) -> None:
+        async def register() -> None:
+            async with client.aio.ephemeral("f/worker", b"up", ttl=1000):
+                assert await scene.reader.aio.get("f/worker") == b"up"
+
+        waiting = asyncio.create_task(register())
+        await asyncio.to_thread(wait_until, scene.delayed_writes)
+        async with client.aio.lock("other", timeout=HANG_S):
+            assert not waiting.done()
+        await asyncio.to_thread(scene.end_leases)
+        await waiting
+
+    with tenure.connect(scene.cluster.engines[member].redis_address, timeout=HANG_S) as client:
+        asyncio.run(take(client))
+
+
 def test_cancelled_ephemeral_key_leaves_nothing_behind(scene):
     async def create(client) -> None:
         async def hold() -> None:
@@ -298,12 +316,15 @@ def test_cancelled_ephemeral_key_leaves_nothing_behind(scene):
 @pytest.mark.parametrize("scene", [0, 2], indirect=True, ids=["loop", "io_threads"])
 @pytest.mark.parametrize("member", [1, 2], ids=["leader", "follower"])
 def test_library_that_gives_up_and_resends_has_its_pipeline_applied_once(scene, member):
-    for _ in range(2):
+    # The member does not begin a PING before it has answered the writes, nor more than 1,024 commands at once.
+    for between in ([], [("GET", "f/a")], [("PING",)], [("INCR", "many")] * 3000):
         with redis.Redis("127.0.0.1", scene.port(member), socket_timeout=HANG_S) as client:
             delayed, connection = scene.delayed_writes(), client.connection_pool.get_connection()
-            connection.send_packed_command(connection.pack_commands([("INCR", "f/a"), ("INCR", "behind")]))
+            connection.send_packed_command(connection.pack_commands([("INCR", "f/a"), *between, ("INCR", "behind")]))
+            begun = min(1 if between == [("PING",)] else 2 + len(between), 1024)
             wait_until(lambda delayed=delayed: scene.delayed_writes() > delayed)
-            time.sleep(0.06)
+            wait_until(lambda begun=begun: scene.leader.engine.status().counters["waiting"] == begun)
+            time.sleep(0.03)
             connection.disconnect()
         wait_until(lambda: scene.leader.engine.status().counters["waiting"] == 0)
     with Wire(scene.port(member)) as wire:
@@ -311,6 +332,7 @@ def test_library_that_gives_up_and_resends_has_its_pipeline_applied_once(scene, 
         wait_until(lambda: scene.leader.engine.status().counters["waiting"] == 2)
         scene.end_leases()
         assert [wire.reply(), wire.reply()] == [2, 1]
+    assert "many" not in scene.leader
 
 
 @pytest.mark.parametrize("member", [1, 2], ids=["leader", "follower"])

@@ -19,14 +19,20 @@ from tenure._store.compiled cimport LANGUAGE_WITHDRAWAL
 from tenure._store.tree.compiled cimport put_varint, varint_bytes
 
 cdef enum:
-    MIN_PATIENCE_NS = 50_000_000
+    MIN_PATIENCE_NS = 20_000_000
+    MAX_READ_AHEAD_BYTES = 1 << 20
 
 
-cdef bint has_given_up(const ClientSide* s, const Client* c) noexcept nogil:
+cdef bint may_give_up_on_writes(const Client* c) noexcept nogil:
     cdef const char* library = c.library[0]
-    return s.pass_ns - c.last_command_ns >= MIN_PATIENCE_NS and (
+    return c.op_count != 0 and c.ops_kind == OP_KIND_WRITE and not c.blocked and (
         c_string_starts_with(library, b"redis-py") or c_string_starts_with(library, b"valkey-py")
         or c_string_starts_with(library, b"go-redis"))
+
+
+cdef bint should_read_ahead(const Client* c) noexcept nogil:
+    """Whether to buffer commands that cannot begin yet, since the end of the connection would be hidden behind them."""
+    return c.input.size - c.input_head < MAX_READ_AHEAD_BYTES and may_give_up_on_writes(c)
 
 
 cdef uint64_t count_awaited_writes(const Client* c) noexcept nogil:
@@ -42,10 +48,10 @@ cdef uint64_t count_awaited_writes(const Client* c) noexcept nogil:
 
 
 cdef void withdraw_abandoned_writes(ClientSide* s, Client* c) noexcept nogil:
-    """Call when the client has closed its connection, and all its commands have begun. Without memory, the writes stay."""
-    cdef uint64_t count = count_awaited_writes(c) if c.ops_kind == OP_KIND_WRITE and not c.blocked else 0
+    """Call when the client has closed its connection. Without memory, the writes stay."""
+    cdef uint64_t count = count_awaited_writes(c) if may_give_up_on_writes(c) else 0
     cdef Vec[char] out
-    if count == 0 or not has_given_up(s, c):
+    if count == 0 or s.pass_ns - c.last_command_ns < MIN_PATIENCE_NS:
         return
     cdef Blob* request = blob_begin(&out, 1 + varint_bytes(count))
     if request != NULL:
@@ -57,4 +63,5 @@ cdef void withdraw_abandoned_writes(ClientSide* s, Client* c) noexcept nogil:
         blob_release(request)
         return
     op.no_reply = True
+    c.closing = True        # the commands that have not begun must not run without those before them
     op_submit_write(op, request, 0)
