@@ -77,6 +77,7 @@ def test_every_cursor_resumes_without_a_gap_or_a_repeat_even_within_a_write(stor
                     assert sorted(one.key for one in seen + take(resumed, 6 - len(seen))) == sorted(wanted)
 
 
+@pytest.mark.long
 def test_busy_group_hides_neither_the_changes_nor_the_error_of_another(stores):
     (store, other), (prefix, busy, quiet, _) = stores, fresh_keys()
     with store.watch(prefix) as watch:

@@ -212,6 +212,7 @@ def test_ttl_on_the_target_is_suspended_again_as_it_nears_expiry(start, member, 
     assert not any("copied again" in note for note in notes)
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("check", [True, False])
 def test_key_that_expires_on_the_target_during_a_stall_is_recopied(start, member, monkeypatch, check):
     source, ahead_ms = start(), [0]

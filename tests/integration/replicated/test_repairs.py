@@ -224,6 +224,7 @@ def test_state_hash_decides_what_is_compared(start):
     assert not cluster.engines[1]._runner._object_pump._agreement.comparisons._round.told
 
 
+@pytest.mark.long
 def test_leader_wins_after_a_wait_if_the_deciding_member_is_down(start, monkeypatch):
     cluster = start(odd=[2])
     cluster.stop(3)
@@ -236,6 +237,7 @@ def test_leader_wins_after_a_wait_if_the_deciding_member_is_down(start, monkeypa
     assert on_all(cluster, prices) == [["EUR"]] * 2
 
 
+@pytest.mark.long
 def test_member_that_was_cut_off_from_an_idle_group_is_compared_later(start):
     cluster = start(odd=[3])
     with cluster.isolated(3):
@@ -304,6 +306,7 @@ def test_undone_release_loses_to_a_member_that_was_never_compared(deploy, monkey
         assert balances(cluster) == [100] * 3
 
 
+@pytest.mark.long
 def test_member_that_is_deployed_last_does_not_overrule_the_new_leader(deploy, monkeypatch):
     old, new = deploy(BANK).Bank, deploy(BANK, ("+= cents", "+= cents or id(self)")).Bank
     step = comparisons.Comparisons.step
@@ -613,6 +616,7 @@ class Site:
 """
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("hosts", ["aab", "abc"])
 def test_members_with_other_code_are_not_repaired_but_named(deploy, monkeypatch, hosts):
     classes = [deploy(PROGRAM, ('"a"', repr(host))).Site for host in hosts]
@@ -643,6 +647,7 @@ class Orders:
 """
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("upgraded", [1, 3])
 def test_new_field_that_the_fingerprint_misses_counts_as_other_code(deploy, upgraded):
     """As after `from __future__ import annotations`, the fields leave no trace in the model's code."""

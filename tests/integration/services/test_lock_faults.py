@@ -208,6 +208,7 @@ def test_with_block_exits_during_an_outage_and_releases_the_lock_later(cluster, 
         wait_until(lambda: not cluster.leader.lock("till").owner(), "the background thread releases it")
 
 
+@pytest.mark.long
 def test_close_releases_a_role_despite_transient_timeouts(tmp_path, monkeypatch):
     def fail_at_first(request):
         if not failures or time.monotonic() < failures[0] + 0.3:

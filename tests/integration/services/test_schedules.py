@@ -96,6 +96,7 @@ def test_rescheduling_to_a_later_hour_does_not_rerun_the_job_that_day(connect, i
     assert runs.get(timeout=HANG_S).due >= now
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize(("old_hours", "new_hours"), [(2, 3), (3, 2)], ids=["later", "earlier"])
 def test_process_with_other_times_runs_only_what_the_latest_declaration_misses(connect, old_hours, new_hours):
     def declared(hours):
