@@ -112,6 +112,7 @@ class SimulatedBackground(asyncio.SelectorEventLoop):
         self.run_until_complete(asyncio.sleep(seconds))
 
     def close(self):
+        self.spawn = lambda coroutine: coroutine.close()  # a cancelled task's callback may try to start another
         while tasks := asyncio.all_tasks(self):
             for task in tasks:
                 task.cancel()

@@ -1,6 +1,7 @@
 """When a process renews its locks, gives them up as lost, and releases them. The store and the time are simulated."""
 
 import asyncio
+import contextlib
 import math
 import threading
 from functools import partial
@@ -13,7 +14,7 @@ from tenure._api import problems
 from tenure._api.codec import locks
 from tenure._api.codec_python import split_lock
 from tenure._process.waiting import Notifier
-from tenure._services.locks import renewal_batches
+from tenure._services.locks import backlog, renewal_batches
 from tenure._services.locks import renewals as module
 from tenure._services.locks.acquisitions import NOT_RENEWED, Acquisition, LockOptions
 from tenure._services.locks.blocks import Caller
@@ -269,6 +270,43 @@ def test_lock_is_lost_as_soon_as_its_safe_time_ends_without_an_answer(process, s
     assert len(store.requests) == 3
 
 
+def test_batch_waits_for_its_answer_while_any_of_its_locks_could_still_be_saved(process, store):
+    process.hold("a").valid_until -= 3
+    process.hold("b").valid_until -= 2.5
+    process.advance(0.75)
+    assert store.requests == [(0.7, "renew", "ab", 1)]
+
+
+@pytest.mark.parametrize(
+    ("many", "after_s", "is_own_store", "is_refused"),
+    [(1, 1.3, True, False), (1, 1.5, True, True), (2, 1.5, True, False), (1, 1.5, False, False), (1, 2.8, True, False)],
+)
+def test_new_lock_must_wait_while_a_process_with_many_is_behind(
+    clock, process, store, monkeypatch, many, after_s, is_own_store, is_refused
+):
+    monkeypatch.setattr(backlog, "MANY_LOCKS", many)
+    process.hold()
+    store.delay_s = 2
+    process.advance(0.75)
+    store.delay_s = 0
+    process.advance(after_s - 0.75)
+    lock = process.request("b", store=store if is_own_store else Store(clock))
+    with pytest.raises(Timeout, match="behind with renewing") if is_refused else contextlib.nullcontext():
+        process.renewals.backlog.wait(lock, clock.now_s)
+    assert lock.may_be_held is not is_refused
+
+
+def test_large_batches_of_a_process_with_many_locks_wait_for_each_other(process, store, monkeypatch):
+    for name in ("MANY_LOCKS", "LARGE_BATCH_LOCKS", "MAX_LARGE_BATCHES"):
+        monkeypatch.setattr(backlog, name, 2)
+    monkeypatch.setattr(renewal_batches, "MAX_BATCH_LOCKS", 2)
+    for name in "abcdefg":
+        process.hold(name)
+    store.delay_s = 0.1
+    process.advance(1)
+    assert [(at_s, len(names)) for at_s, names in store.seen("renew")] == [(0.7, 2), (0.7, 2), (0.7, 1), (0.8, 2)]
+
+
 def test_slow_renewal_is_not_sent_twice_and_its_late_answer_revives_nothing(process, store):
     lock, store.delay_s = process.hold(), 4
     process.advance(4.25)
@@ -362,6 +400,14 @@ def test_lock_that_is_older_than_a_restore_is_renewed_once_at_once(clock, proces
     store.restore = restore
     process.advance(6.5)
     assert (store.seen("renew"), other.requests, waiting.seen_restore) == (renewals, [], 0)
+
+
+def test_renewal_that_was_sent_before_a_restore_was_noticed_does_not_count_as_having_survived_it(process, store):
+    lock, store.delay_s = process.hold(ttl=LONG_S), 2.5
+    process.advance(7.5)
+    store.restore = 9
+    process.advance(2.25)
+    assert (lock.seen_restore, lock.survived_restore) == (9, 0)
 
 
 # ------------------------------------------------------------------------------------------------------------ releases
@@ -516,8 +562,9 @@ def test_closing_releases_no_lock_that_is_still_in_use(
 def test_closing_waits_for_a_silent_group_only_while_that_can_help(
     clock, process, store, caplog, ttl, options, took_s, warns
 ):
-    process.hold(ttl=ttl)
-    store.answers = [SILENCE] * 9
+    process.hold("a", ttl)
+    process.hold("b", 0.5)
+    store.answers = [SILENCE] * 99
     give_back_all([store], None, **options)
     assert (clock.elapsed_s, "did not answer" in caplog.text, process.is_idle()) == (took_s, warns, True)
 
