@@ -143,7 +143,7 @@ class Process:
 
     def is_idle(self):
         renewals = self.renewals
-        return not (renewals.acquisitions or renewals.holding or self.background.needs)
+        return not (renewals.acquisitions or renewals.holding or renewals._busy or self.background.needs)
 
 
 @pytest.fixture
@@ -313,6 +313,19 @@ def test_slow_renewal_is_not_sent_twice_and_its_late_answer_revives_nothing(proc
     assert process.lost() == "a"
     process.advance(3)
     assert (lock.is_lost(), store.seen("renew")) == (True, [(0.7, "a")])
+
+
+@pytest.mark.parametrize(("change", "renewals"), [("forgotten", []), ("postponed", [(0.9, "a")])])
+def test_outdated_entry_of_the_timetable_causes_no_renewal(process, store, change, renewals):
+    lock = process.hold()
+    process.advance(0.2)
+    if change == "forgotten":
+        process.renewals.forget(lock)
+    else:
+        lock.record_grant(lock.start_request(), lock.options.safe_ttl_s)
+        process.renewals.keep(lock)
+    process.advance(0.75)
+    assert store.seen("renew") == renewals
 
 
 @pytest.mark.parametrize("pause_s", [4.25, 100])
@@ -596,7 +609,8 @@ def test_daemon_thread_that_takes_a_released_lock_at_exit_ends_quietly(process, 
 def test_closing_waits_briefly_for_its_own_announcements(clock, process, store, answer, delay_s, took_s):
     store.answers, store.delay_s = [answer], delay_s
     process.renewals.announce(store, locks.encode(locks.RELEASE, b"a", 1))
-    give_back_all([Store(clock)], None)
+    give_back_all([other := Store(clock)], None)
+    assert not has_acquisitions([other])
     assert (has_acquisitions([store]), process.renewals.is_announcing(None), clock.elapsed_s) == (True, True, 0)
     give_back_all([store], None)
     assert (store.requests, clock.elapsed_s) == ([(0, "release", "a", 5)], took_s)
