@@ -8,7 +8,8 @@ from tenure.migration.report import Report
 from tenure.migration.skipped_keys import LeftOut
 from tenure.migration.values import key_label
 
-ENTRY, RESULT, SKIPPED = b"shop:1:cart", b"tenure:cached:price", 5
+ENTRY, RESULT = b"shop:1:cart", b"tenure:cached:price"
+WHOLE_CACHE, SKIPPED = 2, 5  # databases
 
 
 def notes_of(left_out):
@@ -28,11 +29,13 @@ def notes_of(left_out):
             b"key",
             True,
             False,
-            "only the entries of Django's caches; to skip the database, add --skip-database 1",
+            "--cache-database 1; to skip the database, add --skip-database 1",
             None,
         ),
         (1, ENTRY, True, False, None, "database 1 is copied for Django's cache"),
         (1, b":-2:cart", True, False, None, "database 1 is copied for Django's cache"),
+        (WHOLE_CACHE, b"key", True, False, None, "database 2 is copied for Django's cache"),
+        (WHOLE_CACHE, b"key", True, True, "not in the first group", None),
         (1, ENTRY, False, True, "not in the first group", None),
         (0, b"key", False, True, "does not own its slot", None),
         (0, RESULT, False, False, None, "left out: the results of `cached`"),
@@ -42,7 +45,7 @@ def notes_of(left_out):
     ],
 )
 def test_key_is_copied_refused_or_left_out(database, key, gains_groups, is_misplaced, refusal, note):
-    left_out = LeftOut(report := Report(), [SKIPPED], gains_groups)
+    left_out = LeftOut(report := Report(), [SKIPPED], gains_groups, [WHOLE_CACHE])
     is_copied = left_out.admits(database, key, **({"is_misplaced": True} if is_misplaced else {}))
     assert is_copied is (refusal is None and "left out" not in (note or ""))
     refusals = [(label, refusal in reason) for label, reason in report.refused.items()]
