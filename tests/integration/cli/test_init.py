@@ -104,6 +104,10 @@ def test_secrets_are_private_and_distinct_and_the_authority_key_is_not_for_the_m
     assert len(set(contents().values())) == len(contents()) == 9
 
 
+def test_url_for_clients_is_printed_for_one_group_too():
+    assert "TENURE_URL=tenures://a:7121,b:7121,c:7121\n" in tenure("init", "shop", "a", "b", "c", "--redis")
+
+
 def test_each_machine_gets_a_member_of_every_group_and_leads_its_share():
     output = tenure("init", "shop", "a", "b", "c:8000", "--groups", 12)
     assert output.startswith('Created the cluster "shop" with 12 groups of 3 members: a, b, c.\n')

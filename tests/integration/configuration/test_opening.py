@@ -165,6 +165,7 @@ def test_single_member_reads_redis_address_from_environment(variables):
         ({"members": "a:1,b:1"}, "TENURE_MEMBERS: expected 1=host:port"),
         ({"members": "1=a:1,1=b:1"}, "the same id"),
         ({"members": "1=a:1,2=b:1", "cluster": "shop"}, "set TENURE_MEMBER_ID"),
+        ({"members": "1=a:1,redis=a:2,2=b:1,redis=b:2", "cluster": "shop"}, "set TENURE_URL .* tenure://a:2,b:2$"),
         ({"members": "1=a:1"}, "needs a name"),
         ({"reads": "fast"}, "reads: 'fast'"),
         ({"secret": "sesame"}, "shorter than 32 characters"),

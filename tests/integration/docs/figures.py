@@ -83,7 +83,7 @@ def disagreement(ratios: Sequence[float]) -> tuple[float, float] | None:
 def headline_rows() -> Iterator[tuple[str, ...]]:
     """Yield the README's rows, with reader-friendly labels."""
     page = (ROOT / BENCHMARKS).read_text(encoding="utf-8")
-    found = rows_of(page)
+    found = rows_of((ROOT / MORE_FIGURES).read_text(encoding="utf-8")) | rows_of(page)
 
     def alone(meaning: str, name: str) -> tuple[str, ...]:
         return meaning, rounded(found[name][0]), "", ""
@@ -95,22 +95,31 @@ def headline_rows() -> Iterator[tuple[str, ...]]:
         reference = theirs if theirs in LEADERS_GET.values() else rounded(theirs)
         return meaning, rounded(ours), reference, describe_ratio(parse_ratio(ratio), parsed(ours)[1], spread)
 
+    def ratio_only(meaning: str, name: str, reference: str) -> tuple[str, ...]:
+        """Another row has tenure's figure, from other rounds. A second one would only show how the machine varies."""
+        return meaning, "", reference, with_reference(meaning, name)[-1]
+
     script, by_read_index, *_ = found["Lua script, 1 ms"]
     yield with_reference("`get` on the leader, under a lease", GET_HEADLINE)
     yield alone("a lease read, which is the check without the lookup", HEADLINE)
     yield alone("`get` on a follower, which by default asks the leader", "kv.get(), follower, p50")
-    yield with_reference('`get` on a follower with `Config(reads="everywhere")`', "kv.get(), follower with a grant")
+    leaders = "the leader's `get`"
+    yield ratio_only(
+        '`get` on a follower with `Config(reads="everywhere")`', "kv.get(), follower with a grant", leaders
+    )
+    yield ratio_only("`get` over a connection, under a `read_mostly` prefix", "`get`, one group", leaders)
     yield compared(
         "a Lua script that only reads, with a delay of 1 ms each way between members",
         script,
         f"{by_read_index} (ReadIndex)",
     )
     yield with_reference("Redis `GET` by 50 clients", "Redis GET, 50 clients")
-    yield with_reference("Redis `SET` by 50 clients", "Redis SET, 50 clients")
     peer_rows = cells_of(PEERS_PART.search(page)[0])
     for name, peers in PEER_HEADLINES:
         candidates = [row for row in peer_rows if row[0] == name and parsed(row[2])[2] in peers]
         yield tuple(max(candidates, key=lambda row: parsed(row[2])[0]))
+        if name.startswith("Redis"):
+            yield ratio_only("the same", "Redis SET, 50 clients", "stand-alone Redis")
     yield with_reference("the latency of a durable write", "durable write p50")
     yield alone("failover: from killing the leader to the next write", FAILOVERS["kill", "write_ms"])
 

@@ -80,12 +80,12 @@ def headline_figures() -> str:
 def settings() -> str:
     """Document each `Config` field from the class docstring."""
     explained = dict(attributes(inspect.getdoc(Config) or ""))
-    rows = []
+    items = []
     for field in dataclasses.fields(Config):
         meaning, said, values = explained[field.name].partition(" Values: ")
         assert said, f"the docstring of Config does not end what it says of {field.name} with its values"
-        rows.append((f"`{field.name}`", default(field), values.removesuffix("."), meaning))
-    return table(("setting", "default", "values", "meaning"), rows)
+        items.append(f"- **`{field.name}`** (default {default(field)}; {values.removesuffix('.')}): {meaning}\n")
+    return "".join(items)
 
 
 def attributes(docstring: str) -> Iterator[tuple[str, str]]:
@@ -108,26 +108,23 @@ def default(field: dataclasses.Field[Any]) -> str:
 
 
 def error_tables() -> str:
-    """Tabulate `tenure.errors`, grouped by base class."""
+    """List `tenure.errors`, grouped by base class."""
     kinds = [kind for _, kind in inspect.getmembers(errors, inspect.isclass) if issubclass(kind, errors.TenureError)]
     kinds.sort(key=lambda kind: inspect.getsourcelines(kind)[1])
     text = ""
     for root in (errors.Refused, errors.OutcomeUnknown, errors.LockLost, errors.StorageError, errors.ProtocolError):
-        rows = [error_row(kind) for kind in kinds if issubclass(kind, root)]
+        items = [error_item(kind) for kind in kinds if issubclass(kind, root)]
         kinds = [kind for kind in kinds if not issubclass(kind, root)]
-        text += f"\n## {root.__name__}\n\n" + table(("error (code)", "retry", "what happened", "what to do"), rows)
+        text += f"\n## {root.__name__}\n\n" + "".join(items)
     assert kinds == [errors.TenureError]
     return text
 
 
-def error_row(kind: type[errors.TenureError]) -> tuple[str, ...]:
-    happened, _, remedy = (inspect.getdoc(kind) or "").partition("\n\n")
-    assert remedy, f"{kind.__name__} does not say what to do"
+def error_item(kind: type[errors.TenureError]) -> str:
+    text = inspect.getdoc(kind) or ""
+    assert "\n\n" in text, f"{kind.__name__} does not say what to do"
     return (
-        f"`{kind.__name__}` (`{kind.code}`)",
-        "yes" if kind.retryable else "no",
-        happened,
-        " ".join(remedy.split()),
+        f"- **`{kind.__name__}`** (`{kind.code}`{', retryable' if kind.retryable else ''}): {' '.join(text.split())}\n"
     )
 
 

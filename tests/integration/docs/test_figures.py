@@ -93,6 +93,8 @@ def test_new_results_replace_their_rows_and_unmeasured_rows_are_reported() -> No
 @pytest.fixture
 def copied_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (tmp_path / "docs/images").mkdir(parents=True)
+    (tmp_path / "docs/internals").mkdir()
+    shutil.copy(ROOT / figures.MORE_FIGURES, tmp_path / figures.MORE_FIGURES)
     monkeypatch.setattr(figures, "ROOT", tmp_path)
     return shutil.copy(ROOT / figures.BENCHMARKS, tmp_path / figures.BENCHMARKS)
 
@@ -161,7 +163,7 @@ def test_follower_is_compared_with_the_leader_without_a_second_timing(copied_pag
     copied_page.write_text(text, "utf-8")
     assert "| 200 ns | the leader's `get` | 1.0 (rounds: 0.80 to 1.25) |" in text
     shown = [row[1:] for row in figures.headline_rows()]
-    assert ("200 ns", "the leader's `get`", "0.80 to 1.25 times as fast") in shown
+    assert ("", "the leader's `get`", "0.80 to 1.25 times as fast") in shown
 
 
 def test_peer_results_replace_only_the_marked_section(copied_page, tmp_path) -> None:

@@ -219,6 +219,21 @@ def test_growing_from_one_member_to_three(site):
 
 
 @pytest.mark.long
+def test_moving_from_embedded_to_separate_members(site):
+    site.member_command = SERVICE
+    site.found()
+    site.member_command = UNIT
+    start, variables = site.section("members", "From your service to separate members")
+    for name in ("authority.crt", "redis.password"):
+        copy_file(site.files / name, site.spare)
+    service = "import tenure; store = tenure.open(shared=True); print(store['colour'], store.increment('visits'))"
+    for server in site.servers:
+        site.run(server, f"systemctl stop tenure@{server.id}\n" + start.replace("@1", f"@{server.id}"))
+        assert site.run(site.spare, f'{variables}\npython -c "{service}"') == f"b'green' {server.id}\n"
+    site.check([1, 2, 3], site.servers[0])
+
+
+@pytest.mark.long
 def test_recovering_from_the_loss_of_a_majority(site):
     site.found()
     site.ask("status --wait 60")

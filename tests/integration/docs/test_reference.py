@@ -24,8 +24,8 @@ def test_every_settings_file_key_is_documented() -> None:
 
 
 def test_config_rejects_values_outside_the_documented_range() -> None:
-    ranges = re.findall(r"^\| `(\w+)` \| [^|]+ \| ([\d.]+) to ([\d.]+) \|", reference.settings(), re.MULTILINE)
-    least = re.findall(r"^\| `(\w+)` \| [^|]+ \| at least (\d+) \|", reference.settings(), re.MULTILINE)
+    ranges = re.findall(r"^- \*\*`(\w+)`\*\* \([^;]+; ([\d.]+) to ([\d.]+)\):", reference.settings(), re.MULTILINE)
+    least = re.findall(r"^- \*\*`(\w+)`\*\* \([^;]+; at least (\d+)\):", reference.settings(), re.MULTILINE)
     assert len(ranges) >= 3
     assert len(least) >= 6
     for name, low, high in ranges:
@@ -35,3 +35,9 @@ def test_config_rejects_values_outside_the_documented_range() -> None:
     for name, low in least:
         with pytest.raises(InvalidArgument, match=name):
             Config(**{name: int(low) - 1})
+
+
+def test_no_table_cell_in_the_manual_has_more_than_forty_words() -> None:
+    pages = [ROOT / "README.md", *(ROOT / "docs").glob("*.md")]
+    rows = [line for page in pages for line in page.read_text(encoding="utf-8").splitlines() if line.startswith("|")]
+    assert [cell for row in rows for cell in row.split(" | ") if len(cell.strip("|").split()) > 40] == []
