@@ -366,6 +366,13 @@ def test_loss_counts_in_every_group(groups, options, losses):
     assert [turn.losses for turn in all_turns.by_group.values()] == [losses] * 2
 
 
+def test_turn_keeps_its_cover_when_a_further_group_joins(groups):
+    conflict(all_turns := Turns(), groups, ["a", "m", ""], b"a")
+    conflict(all_turns, groups, ["b", "", "z"], b"b")
+    all_turns.take(None)
+    assert [group.requests[0].cover for group in groups] == [cover_of("ab"), cover_of("m"), cover_of("z")]
+
+
 def test_single_turn_is_named_after_the_conflict_even_if_that_key_was_not_read(groups):
     conflict(all_turns := Turns(), groups, ["a", "", ""], b"z")
     all_turns.take(None)

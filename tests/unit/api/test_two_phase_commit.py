@@ -163,6 +163,11 @@ def store(request, clock, background, monkeypatch):
         ("ws w", "PROBE 0, PREPARE 1, DECIDE 0, FINISH 1"),
         ("wl w", "PROBE 0, PREPARE 1, DECIDE 0, FINISH 1"),
         ("wr ws", "PROBE 0, PROBE 1, PREPARE 0, PREPARE 1, VALIDATE, DECIDE 1, FINISH 0"),
+        (
+            "w wr wr",
+            "PROBE 0, PROBE 1, PROBE 2, PREPARE 0, PREPARE 1, PREPARE 2, VALIDATE, DECIDE 2, FINISH 0, FINISH 1",
+        ),
+        ("w l l", "PROBE 0, PREPARE 0, CHECK 1, CHECK 2, DECIDE 0"),
         ("w r", "PROBE 0, PREPARE 0, VALIDATE, DECIDE 0"),
         ("w l", "PROBE 0, PREPARE 0, CHECK 1, DECIDE 0"),
         ("wl r", "PROBE 0, PREPARE 0, VALIDATE, CHECK 0, DECIDE 0"),
@@ -406,7 +411,12 @@ def test_failure_after_an_obstacle_mentions_the_wait(store, error):
 
 @pytest.mark.parametrize(
     ("checks", "took_s"),
-    [([None, None], 0.25), ([leased(400), leased(100)], 0.4), ([Timeout(), leased(300)], 0.3), ([BUSY, None], 0.25)],
+    [
+        ([None, None], 0.25),
+        ([leased(400), leased(100)], 0.4),
+        ([OutcomeUnknown(), leased(300)], 0.3),
+        ([BUSY, Timeout()], 0.25),
+    ],
     ids=["no other leases", "longer leases", "a silent group", "another obstacle"],
 )
 def test_commit_stops_the_leases_in_all_written_groups_and_outwaits_the_longest(clock, store, checks, took_s):

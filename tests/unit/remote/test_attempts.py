@@ -291,6 +291,12 @@ def test_pinned_read_first_tries_the_member_that_has_its_state(clock, is_kept, h
     assert (call.kind, call.arguments) == (Kind.READ, read)
 
 
+@pytest.mark.parametrize(("state", "error"), [("is_closed", Closed), ("is_cancelled", asyncio.CancelledError)])
+def test_pinned_read_ends_with_its_store_and_its_caller(state, error):
+    with pytest.raises(error):
+        next_member(PinnedAttempts(Read(), 5), Route(), **{state: True})
+
+
 def acquire(wait_ms):
     return locks.encode(locks.ACQUIRE, b"job", 7, 3000, wait_ms, b"note")
 
