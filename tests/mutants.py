@@ -32,6 +32,7 @@ MODULES = {
     "engine/_machines/comparisons.py": "engine/test_comparisons.py",
     "migration/early_ttls.py": "migration/test_early_ttls.py",
     "migration/held_ttls.py": "migration/test_held_ttls.py",
+    "migration/replay.py": "migration/test_replay.py",
     "migration/rewrites.py": "migration/test_rewrites.py",
     "migration/skipped_keys.py": "migration/test_skipped_keys.py",
     "migration/written_keys.py": "migration/test_written_keys.py",

@@ -21,7 +21,7 @@ class Target:
 
     Attributes:
         transactions: the writes of each transaction that was applied, as "DATABASE:KEY".
-        faults: what happens to the next transactions: "lost", "unanswered", "raced", or the error for each command.
+        faults: what happens to the next transactions: "lost", "unanswered", "raced", "full", or an error reply.
     """
 
     name = "the target"
@@ -70,6 +70,8 @@ class Target:
             return [fault] * len(commands)
         if fault == "lost":
             raise Interrupted("reset")
+        if fault == "full":
+            return [*queued, ErrorReply("EXECABORT discarded because of: OOM command not allowed")]
         if fault == "raced":
             return [*queued, None]
         if set(queued) != {"QUEUED"} or any(command[0] == b"HUGE" for command in batch):
@@ -88,6 +90,7 @@ class Target:
                 writes.append((database + b":" + command[1]).decode())
                 self.commands.append(b" ".join(command))
         self.stored = checkpoint
+        assert Checkpoint.decode(checkpoint).replication_id in ("source", "successor")
         self.transactions.append((" ".join(writes), Checkpoint.decode(checkpoint).offset))
 
     def receive(self, *pieces):
@@ -152,6 +155,7 @@ def test_interrupted_batch_is_applied_once(target, fault, is_exact):
     [
         (b"other 5 0", [], "another import or client has changed"),
         (START.encode(), ["lost", "lost"], "run the command again"),
+        (START.encode(), ["full"], "is rejecting writes: .* OOM"),
         (START.encode(), [ErrorReply("NOPERM")], "is rejecting writes: NOPERM"),
     ],
 )
