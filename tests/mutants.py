@@ -19,7 +19,7 @@ MIN_SCORE = 0.85
 MODULES = {
     "_api/cross_group/two_phase_commit.py": "api/test_two_phase_commit.py",
     "_api/eviction_marks.py": "api/test_eviction_marks.py",
-    "_api/inheritance.py": "api/test_inheritance.py",
+    "_api/retry_history.py": "api/test_retry_history.py",
     "_api/lease_waits.py": "api/test_lease_waits.py",
     "_api/turns.py": "api/test_turns.py",
     "_api/watching/merged.py": "api/test_merged_subscription.py",

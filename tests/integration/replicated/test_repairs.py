@@ -23,7 +23,7 @@ from tenure.engine._directory.recovery import recover
 from tenure.engine._machines import comparisons, downloads, time_shares
 from tenure.engine._machines.donor import Donor
 from tenure.engine._machines.messages import Part, Peers, decode
-from tenure.engine._machines.verdicts import CONFIRMED
+from tenure.engine._machines.ranks import CONFIRMED
 from tenure.errors import StateDiverged, StorageError
 from tenure.replicated import _digest, command, local
 
@@ -151,7 +151,7 @@ def await_round(cluster):
 
 
 def await_confirmation(cluster):
-    wait_until(lambda: all(cluster.engines[id]._runner._history.standing == CONFIRMED for id in cluster.running()))
+    wait_until(lambda: all(cluster.engines[id]._runner._history.rank == CONFIRMED for id in cluster.running()))
 
 
 def notices(cluster, code="states_differ"):

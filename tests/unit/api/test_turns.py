@@ -12,7 +12,7 @@ from tenure._api.codec import locks
 from tenure._api.codec_python import split_lock
 from tenure._api.cross_group.read_sets import claim_wait_command
 from tenure._api.cross_group.turn_ranges import EXCLUSIVE, TurnRanges, range_of_key, turn_name
-from tenure._api.turns import Ration, Reads, Turn, Turns
+from tenure._api.turns import Reads, Turn, TurnBudget, Turns
 from tenure._api.waits import run_blocking
 from tenure._wire.varints import decode_varint
 from tenure.errors import Closed, CommandFailed, InvalidArgument, Timeout
@@ -105,7 +105,7 @@ def test_caller_waits_longer_for_its_first_turn_if_many_others_in_its_process_ar
     [([0.5], None, 0), ([0.5, 0.25], None, 3), ([0.75, 0.25], None, 3), ([0.25], 1, 0), ([0.25], 0.75, 1)],
 )
 def test_caller_rests_once_it_has_lost_half_a_second_or_could_not_rest_later(clock, lost_s, left_s, rest_s):
-    ration = Ration()
+    ration = TurnBudget()
     ration.deadline = left_s and clock.now_s + left_s
     for seconds in lost_s:
         ration.charge(seconds)

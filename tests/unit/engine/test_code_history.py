@@ -5,9 +5,9 @@ from types import SimpleNamespace
 import pytest
 
 from tenure.engine._directory import pieces_file
-from tenure.engine._directory.machine_file import DOUBT_FILE, NOTE_FILE, PASSED_FILE
+from tenure.engine._directory.machine_file import MIXED_TERM_FILE, NOTE_FILE, PASSED_FILE
 from tenure.engine._machines.code_history import HOST_CODE_NOTE, HOST_ENTRY, CodeHistory
-from tenure.engine._machines.verdicts import CONFIRMED, STARTED
+from tenure.engine._machines.ranks import CONFIRMED, STARTED
 from tenure.errors import StorageError
 
 OWN, OTHER = 11, 22  # fingerprints
@@ -55,7 +55,7 @@ def writes(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("calls", "standing", "replayed"),
+    ("calls", "rank", "replayed"),
     [
         pytest.param([(3, OWN, 4)], STARTED, [], id="the same code"),
         pytest.param([(3, OTHER, 4)], STARTED - 3, [range(4, 11)], id="an old call"),
@@ -67,12 +67,12 @@ def writes(monkeypatch):
         pytest.param([(3, OTHER, 4, None)], STARTED, [], id="an entry that is no call"),
     ],
 )
-def test_calls_that_run_with_other_code_than_their_leaders(tmp_path, caplog, calls, standing, replayed):
+def test_calls_that_run_with_other_code_than_their_leaders(tmp_path, caplog, calls, rank, replayed):
     member = Member(tmp_path)
     for call in calls:
         member.apply(*call)
     history = member.history
-    assert (history.standing, member.replayed) == (standing, replayed)
+    assert (history.rank, member.replayed) == (rank, replayed)
     assert history.is_provisional is history.has_replayed_other_code is bool(replayed)
     assert [record.event for record in caplog.records] == ["replay_with_changed_code"] * len(replayed)
 
@@ -101,14 +101,14 @@ def test_only_a_note_of_other_code_is_watched(tmp_path, entry, watched):
 
 
 def test_leader_that_runs_a_call_with_its_own_code_loses_only_the_doubt_that_arose_since_it_started(tmp_path):
-    for first_standing in (STARTED, STARTED - 7):
+    for first_rank in (STARTED, STARTED - 7):
         member = Member(tmp_path)
         member.apply(8, OTHER, 11)
         member.leader = 1
         member.apply(9, OWN, 12)
-        assert member.history.standing == first_standing
+        assert member.history.rank == first_rank
         member.apply(7, OTHER, 13)
-        member.history.store_doubt()
+        member.history.store_mixed_term()
 
 
 def test_restart_remembers_the_note_the_doubt_and_the_applied_index(tmp_path, writes):
@@ -117,20 +117,20 @@ def test_restart_remembers_the_note_the_doubt_and_the_applied_index(tmp_path, wr
     member.apply(3, OTHER, 4)
     for _ in range(2):
         member.history.store_note()
-        member.history.store_doubt()
+        member.history.store_mixed_term()
         member.history.save_applied_index(8)
-    assert writes == [(NOTE_FILE, True), (DOUBT_FILE, True), (PASSED_FILE, False)]
+    assert writes == [(NOTE_FILE, True), (MIXED_TERM_FILE, True), (PASSED_FILE, False)]
     again = Member(tmp_path)
-    assert (again.remembered, again.history.standing, again.history.watched_term) == ((8, 3, OTHER), STARTED - 3, 3)
+    assert (again.remembered, again.history.rank, again.history.watched_term) == ((8, 3, OTHER), STARTED - 3, 3)
 
 
-def test_confirmation_ends_a_stored_doubt(tmp_path):
+def test_confirmation_ends_a_stored_mixed_term(tmp_path):
     member = Member(tmp_path)
     member.apply(3, OTHER, 4)
-    member.history.store_doubt()
-    member.history.standing = CONFIRMED
-    member.history.store_doubt()
-    assert Member(tmp_path).history.standing == STARTED
+    member.history.store_mixed_term()
+    member.history.rank = CONFIRMED
+    member.history.store_mixed_term()
+    assert Member(tmp_path).history.rank == STARTED
 
 
 def test_doubt_that_could_not_be_stored_is_stored_next_time(tmp_path, monkeypatch):
@@ -141,9 +141,9 @@ def test_doubt_that_could_not_be_stored_is_stored_next_time(tmp_path, monkeypatc
     member.apply(3, OTHER, 4)
     with monkeypatch.context() as patch:
         patch.setattr(pieces_file, "write", fail)
-        member.history.store_doubt()
-    member.history.store_doubt()
-    assert Member(tmp_path).history.standing == STARTED - 3
+        member.history.store_mixed_term()
+    member.history.store_mixed_term()
+    assert Member(tmp_path).history.rank == STARTED - 3
 
 
 @pytest.mark.parametrize(("applied", "passed", "saved"), [(8, 6, 8), (6, 9, 9), (3, 4, 5)])
@@ -160,11 +160,11 @@ def test_files_are_disregarded(tmp_path, why):
     member = Member(tmp_path)
     member.apply(3, OTHER, 4)
     member.history.store_note()
-    member.history.store_doubt()
+    member.history.store_mixed_term()
     member.history.save_applied_index(8)
     if why == "they are damaged":
         for path in tmp_path.iterdir():
             path.write_bytes(path.read_bytes()[:-1])
     for last_index in (0 if why == "the log is empty" else 10, 10):
         again = Member(tmp_path, last_index=last_index)
-        assert (again.remembered, again.history.standing) == ((0, 0, 0), STARTED)
+        assert (again.remembered, again.history.rank) == ((0, 0, 0), STARTED)

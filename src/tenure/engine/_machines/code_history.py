@@ -16,8 +16,8 @@ from pathlib import Path
 
 from tenure._process.fork_gate import get_logger
 from tenure.engine._directory import pieces_file
-from tenure.engine._directory.machine_file import DOUBT_FILE, NOTE_FILE, PASSED_FILE
-from tenure.engine._machines.verdicts import STARTED
+from tenure.engine._directory.machine_file import MIXED_TERM_FILE, NOTE_FILE, PASSED_FILE
+from tenure.engine._machines.ranks import STARTED
 from tenure.errors import StorageError
 lazy from tenure._host.python.machine_edge import MachineEdge
 lazy from tenure.engine._machines.object_machine import ObjectMachine
@@ -40,7 +40,7 @@ class CodeHistory:
         has_replayed_other_code: whether this process has replayed a call that originally ran under different code.
         is_provisional: whether the state results from such a replay, here or on a donor. Until the next regular
             snapshot, it must not be stored, so that the previous code can still rebuild the state from the log.
-        standing: see `verdicts.py`.
+        rank: see `ranks.py`.
     """
 
     def __init__(self, edge: MachineEdge, directory: str, fingerprint: int, *, member: int, sync: bool) -> None:
@@ -51,8 +51,8 @@ class CodeHistory:
         self._member = member
         self._sync = sync
         self.has_replayed_other_code = self.is_provisional = False
-        self._stored_doubt, _ = self._read(DOUBT_FILE)
-        self.standing = self._first_standing = STARTED - self._stored_doubt
+        self._stored_mixed_term, _ = self._read(MIXED_TERM_FILE)
+        self.rank = self._first_rank = STARTED - self._stored_mixed_term
         self._stored_note = self._read(NOTE_FILE)
         self._adopt_note(self._stored_note)
         self._saved_applied_index, _ = self._read(PASSED_FILE)
@@ -82,17 +82,17 @@ class CodeHistory:
 
     def _adopt_note(self, note: tuple[int, int]) -> None:
         self._note = note
-        self.watched_term = note[0] if note[1] != self.fingerprint or self.standing < self._first_standing else 0
+        self.watched_term = note[0] if note[1] != self.fingerprint or self.rank < self._first_rank else 0
 
     def on_command(self, command: Command, machine: ObjectMachine) -> None:
-        """Update the standing before a command of `watched_term` runs."""
+        """Update the rank before a command of `watched_term` runs."""
         if (name := machine.name_of(command)) is None:
             return
         self.watched_term = 0
         if self._note[1] != self.fingerprint:
             self._on_other_code(command, name, machine)
         elif self._edge.leader == self._member:  # the deployment has gone ahead, and callers now rely on this state
-            self.standing = max(self.standing, self._first_standing)
+            self.rank = max(self.rank, self._first_rank)
 
     def _on_other_code(self, command: Command, name: str, machine: ObjectMachine) -> None:
         """Note that a command runs with other code than its leader's.
@@ -100,7 +100,7 @@ class CodeHistory:
         If it is an old call, warn once, and have the machine check the results. New calls cause no warning, since
         members normally run different code during an upgrade.
         """
-        self.standing = min(self.standing, STARTED - command.term)
+        self.rank = min(self.rank, STARTED - command.term)
         is_new = command.index > self._edge.last_index and command.term >= self._edge.first_leader_term
         if not (is_new or self.has_replayed_other_code):
             self.has_replayed_other_code = self.is_provisional = True
@@ -123,11 +123,11 @@ class CodeHistory:
             self._write(NOTE_FILE, self._note, sync=self._sync)
             self._stored_note = self._note
 
-    def store_doubt(self) -> None:
-        """Persist a standing below `STARTED`, or its end. Must be called before the state is stored in any form."""
-        doubt = max(STARTED - self.standing, 0)
-        if doubt != self._stored_doubt and self._write(DOUBT_FILE, (doubt, 0), sync=self._sync):
-            self._stored_doubt = doubt
+    def store_mixed_term(self) -> None:
+        """Persist a rank below `STARTED`, or its end. Must be called before the state is stored in any form."""
+        term = max(STARTED - self.rank, 0)
+        if term != self._stored_mixed_term and self._write(MIXED_TERM_FILE, (term, 0), sync=self._sync):
+            self._stored_mixed_term = term
 
     def save_applied_index(self, applied: int) -> None:
         """Save the highest log index that is known to have been applied."""

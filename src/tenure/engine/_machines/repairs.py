@@ -16,9 +16,9 @@ from tenure._process.fork_gate import get_logger
 from tenure.engine._directory import differed_states
 from tenure.engine._machines.downloads import Download
 from tenure.engine._machines.messages import Fetch, Part, Refusal, Wait
+from tenure.engine._machines.ranks import STARTED
 from tenure.engine._machines.rollbacks import summarize_error
 from tenure.engine._machines.time_shares import TimeShare
-from tenure.engine._machines.verdicts import STARTED
 from tenure.engine.protocol import Notice
 lazy from tenure.config import Config
 lazy from tenure.engine._machines.checkpoints import Checkpoint
@@ -43,7 +43,7 @@ class Repair:
     Attributes:
         difference: describes what was found.
         results: says whether callers may have seen other results.
-        standing, is_provisional: those of the donor's state.
+        rank, is_provisional: those of the donor's state.
         stuck_index: the index of the command that this member cannot get past, or 0.
         kept_in: the name of the file that has the member's own state, from the trial on.
     """
@@ -51,7 +51,7 @@ class Repair:
     download: Download
     difference: str
     results: str
-    standing: int = STARTED
+    rank: int = STARTED
     is_provisional: bool = False
     stuck_index: int = 0
     kept_in: str = ""
@@ -98,23 +98,23 @@ class Repairs:
         fetch = Fetch(self._peers.copy_code, min_index, checked_index, 0, 0, self._part_bytes)
         return Download(self._peers, donor, fetch)
 
-    def on_verdict(self, verdict: Adopt, checked_index: int) -> None:
-        """Begin to fetch the donor's state. If this is not the time, a later round repeats the verdict."""
+    def on_decision(self, decision: Adopt, checked_index: int) -> None:
+        """Begin to fetch the donor's state. If this is not the time, a later round repeats the decision."""
         current = self.current
-        if current is not None and (current.stuck_index or current.kept_in or current.download.donor == verdict.donor):
+        if current is not None and (current.stuck_index or current.kept_in or current.download.donor == decision.donor):
             return
         if monotonic_s() < self.share.due_s:
             return
-        attributes = " and ".join(f"{self._name}.{name}" for name in verdict.names)
-        self._has_contradicted |= verdict.may_contradict_callers
+        attributes = " and ".join(f"{self._name}.{name}" for name in decision.names)
+        self._has_contradicted |= decision.may_contradict_callers
         results = (
             "Callers may have received results that the adopted state contradicts"
             if self._has_contradicted
             else "Callers received their results from that member, but reads on this one may have seen other values"
         )
-        download = self._download(verdict.donor, checked_index, checked_index)
+        download = self._download(decision.donor, checked_index, checked_index)
         difference = f"{attributes} differed from the other members'"
-        self.current = Repair(download, difference, results, verdict.standing, verdict.is_provisional)
+        self.current = Repair(download, difference, results, decision.rank, decision.is_provisional)
 
     def on_stuck(self, index: int, command: str) -> None:
         """Begin to fetch the leader's state, which includes the command at `index`."""
@@ -166,7 +166,7 @@ class Repairs:
         assert self.current is not None
         current, self.current = self.current, None
         self.share.succeeded()
-        self._history.standing = current.standing
+        self._history.rank = current.rank
         self._history.is_provisional |= current.is_provisional
         donor = current.download.donor
         outcome = f"It has adopted the state of member {donor}, and kept its own in its directory, as {current.kept_in}"

@@ -94,12 +94,12 @@ def draw_digests(digests, machine, check_time):
 
 
 @instead_of(comparisons, "choose_donor")
-def count_all_votes_alike(choose_donor, digests, standings, *arguments, **options):
-    return choose_donor(digests, dict.fromkeys(standings, 0), *arguments, **options)
+def count_all_votes_alike(choose_donor, digests, ranks, *arguments, **options):
+    return choose_donor(digests, dict.fromkeys(ranks, 0), *arguments, **options)
 
 
-@instead_of(Repairs, "on_verdict")
-def never_repair(on_verdict, repairs, verdict, checked_index):
+@instead_of(Repairs, "on_decision")
+def never_repair(on_decision, repairs, decision, checked_index):
     pass
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tenure.engine._machines.verdicts import CONFIRMED, STARTED, choose_donor
+from tenure.engine._machines.ranks import CONFIRMED, STARTED, choose_donor
 
 
 @pytest.mark.parametrize(
@@ -25,15 +25,15 @@ from tenure.engine._machines.verdicts import CONFIRMED, STARTED, choose_donor
 )
 def test_majority_wins_and_otherwise_the_leader(states, voters, is_final, donor):
     digests = {member: {"value": ord(state)} for member, state in enumerate(states, 1) if state != "-"}
-    standings = dict.fromkeys(digests, CONFIRMED)
-    assert choose_donor(digests, standings, set(range(1, voters + 1)), 1, is_final=is_final) == donor
+    ranks = dict.fromkeys(digests, CONFIRMED)
+    assert choose_donor(digests, ranks, set(range(1, voters + 1)), 1, is_final=is_final) == donor
 
 
 C, S = CONFIRMED, STARTED
 
 
 @pytest.mark.parametrize(
-    ("states", "standings", "is_final", "donor"),
+    ("states", "ranks", "is_final", "donor"),
     [
         ("abb", [C, S, S], True, 1),
         ("bba", [S, S, C], True, 3),
@@ -49,6 +49,6 @@ C, S = CONFIRMED, STARTED
         ("bbba", [S, S, S, C], True, 1),  # learners have no vote
     ],
 )
-def test_state_wins_only_if_a_voter_with_the_best_standing_has_it(states, standings, is_final, donor):
+def test_state_wins_only_if_a_voter_with_the_best_rank_has_it(states, ranks, is_final, donor):
     digests = {member: {"value": ord(state)} for member, state in enumerate(states, 1) if state != "-"}
-    assert choose_donor(digests, dict(enumerate(standings, 1)), {1, 2, 3}, 1, is_final=is_final) == donor
+    assert choose_donor(digests, dict(enumerate(ranks, 1)), {1, 2, 3}, 1, is_final=is_final) == donor

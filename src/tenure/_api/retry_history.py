@@ -1,4 +1,4 @@
-"""`Inheritance`: passes the turns of a `with` block that has conflicted on to the block that retries it.
+"""`RetryHistory`: passes the turns of a `with` block that has conflicted on to the block that retries it.
 
 Without turns, a retry loop written by hand would lose to every `run`. But a task's next block may as well be unrelated,
 and then it must not queue for a busy key. A block counts as a retry only if it reads a key that has conflicted.
@@ -19,10 +19,10 @@ RETRY_WITHIN_S = 1.0  # a block that begins later than this after a conflict is 
 MAX_KEYS = 8
 
 # The value is in a list, so that only one of the tasks that share the variable can pop it.
-left_inheritance: ContextVar[list[Inheritance] | None] = ContextVar("tenure.left_inheritance", default=None)
+left_retry_history: ContextVar[list[RetryHistory] | None] = ContextVar("tenure.left_retry_history", default=None)
 
 
-class Inheritance:
+class RetryHistory:
     """What a block and its retries have learned from their conflicts.
 
     Attributes:
@@ -37,10 +37,10 @@ class Inheritance:
         self._left_at = 0.0
 
     @classmethod
-    def of_last_block(cls, backends: Sequence[Backend]) -> Inheritance | None:
+    def of_last_block(cls, backends: Sequence[Backend]) -> RetryHistory | None:
         """Return what this task's last block has left, if a block that begins now on `backends` may be its retry."""
         with contextlib.suppress(IndexError):
-            left = (left_inheritance.get() or []).pop()
+            left = (left_retry_history.get() or []).pop()
             if left.turns.by_group.keys() <= set(backends) and not left.has_expired():
                 return left
         return None
@@ -54,7 +54,7 @@ class Inheritance:
         self.add_key(key)
         self._conflicts += 1
         self._left_at = now_s()
-        left_inheritance.set([self])
+        left_retry_history.set([self])
 
     def add_key(self, key: bytes | None) -> None:
         """Record that a retry must have its turn before it reads `key`."""
@@ -77,7 +77,7 @@ class Inheritance:
         return is_due
 
 
-def drop_expired_inheritance() -> None:
+def drop_expired_retry_history() -> None:
     """Forget what this task's last block has left, if it has expired. The task may never open another block."""
-    if any(left.has_expired() for left in left_inheritance.get() or ()):
-        left_inheritance.set(None)
+    if any(left.has_expired() for left in left_retry_history.get() or ()):
+        left_retry_history.set(None)

@@ -5,17 +5,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from tenure._api.inheritance import MAX_KEYS, Inheritance, drop_expired_inheritance, left_inheritance
+from tenure._api.retry_history import MAX_KEYS, RetryHistory, drop_expired_retry_history, left_retry_history
 
 
 @pytest.fixture
 def left(clock):
     """What a block on the groups "a" and "b" has left, after a conflict on the key "hot"."""
-    token = left_inheritance.set(None)
-    inheritance = Inheritance(SimpleNamespace(by_group={"a": None, "b": None}))
-    inheritance.leave(b"hot")
-    yield inheritance
-    left_inheritance.reset(token)
+    token = left_retry_history.set(None)
+    retry_history = RetryHistory(SimpleNamespace(by_group={"a": None, "b": None}))
+    retry_history.leave(b"hot")
+    yield retry_history
+    left_retry_history.reset(token)
 
 
 @pytest.mark.parametrize(
@@ -24,20 +24,20 @@ def left(clock):
 )
 def test_next_block_inherits_if_it_begins_soon_and_in_the_same_store(clock, left, groups, after_s, inherits):
     clock.advance(after_s)
-    assert Inheritance.of_last_block(groups) is (left if inherits else None)
-    assert Inheritance.of_last_block("ab") is None
+    assert RetryHistory.of_last_block(groups) is (left if inherits else None)
+    assert RetryHistory.of_last_block("ab") is None
 
 
 def test_only_one_of_the_tasks_that_share_a_context_inherits(left):
     tasks = [contextvars.Context(), contextvars.copy_context(), contextvars.copy_context()]
-    assert [task.run(Inheritance.of_last_block, "ab") for task in tasks] == [None, left, None]
+    assert [task.run(RetryHistory.of_last_block, "ab") for task in tasks] == [None, left, None]
 
 
 def test_each_conflict_allows_another_second(clock, left):
     clock.advance(0.75)
     left.leave(b"hot")
     clock.advance(0.75)
-    assert Inheritance.of_last_block("ab") is left
+    assert RetryHistory.of_last_block("ab") is left
 
 
 @pytest.mark.parametrize(
@@ -66,8 +66,8 @@ def test_block_that_is_not_known_to_be_a_retry_takes_the_turns_from_the_second_t
 
 
 @pytest.mark.parametrize(("after_s", "is_kept"), [(0.5, True), (1, False)])
-def test_expired_inheritance_is_freed(clock, left, after_s, is_kept):
+def test_expired_retry_history_is_freed(clock, left, after_s, is_kept):
     clock.advance(after_s)
     for _ in range(2):
-        drop_expired_inheritance()
-    assert left_inheritance.get() == ([left] if is_kept else None)
+        drop_expired_retry_history()
+    assert left_retry_history.get() == ([left] if is_kept else None)
