@@ -92,7 +92,7 @@ class PinnedReaders(Workload):
         counts["readers checked"] += 1
         if sum(balance_of(value) for key, value in pairs.items() if key.endswith(b"account")) != 0:
             violation("a reader mixes two states", {key: (value or b"")[:9] for key, value in pairs.items()})
-        for key, (ttl_s, write) in self.sessions.items():
+        for key, (ttl_s, write) in self.sessions.copy().items():  # other threads add to it
             if key in pairs and self.had_expired(key, ttl_s, write, call):
                 violation("a reader sees a key that had expired before it began", f"{key} in {call.name}")
             elif has_all_sessions and key not in pairs and key.startswith(prefix) and write.ended < call.began:
