@@ -673,4 +673,5 @@ def test_message_of_another_release_is_ignored(data):
 
 
 def test_report_of_the_previous_release_is_understood():
-    assert decode(pickle.dumps(("Report", 1, (7, 1), None, {}, 2, 0))).code == (7, 1)
+    report = decode(pickle.dumps(("Report", 1, (7, 1), None, {}, 2, 0, -3, True)))
+    assert (report.code, report.rank, report.is_provisional) == ((7, 1), -3, True)

@@ -212,7 +212,7 @@ CONNECTIONS = [
     # `calls.py` covers these commands with well-formed payloads.
     "; ".join(each("!TENURE.CALL, !TENURE.TAKE, !TENURE.EVICTABLE, !TENURE.NOTICES, !TENURE.CONFIG name", "`_$value`")),
     "!TENURE.READ value key key + number; !TENURE.CHANGES number 0 key key; !TENURE.HOLDERS key key; !TENURE.LOCKS",
-    "!TENURE.JUMP number; !TENURE.LOOK value {key}",
+    "!TENURE.JUMP number; !TENURE.LOOK value {key}; !TENURE.LASTING {key}",
     "!TENURE.USER label {`~$name`}; !TENURE.USERS.GONE label {name}",
     "!SELECT 1; !TENURE.COUNT {key index ttl}",
     "!HELLO 3; !TENURE.CANCEL 1; !TENURE.POLL 1 0 0 1 (key|{key})",
