@@ -139,15 +139,15 @@ class Machine:
 
     def open(self) -> tuple:
         """Return the values for `store` and `api`."""
-        deployment, nodes, read_mostly = self.cluster.deployment, self.cluster.member_nodes, self.cluster.read_mostly
+        deployment = self.cluster.deployment
         redis = f"{host_of(self.number)}:{REDIS_PORT}"
         member = {"member_id": self.member_id, "members": self.peers, "config": self.config}
         admin = self.admin_address if self.cluster.has_admin_endpoints else None
-        if deployment == "served":
-            store = connect_to_groups(nodes, read_mostly) if self.member_id is None else ServedMembers(self)
-            return store, getattr(store, "api", store)
         if self.member_id is None:
-            store = tenure.connect([f"{host_of(node)}:{REDIS_PORT}" for node in nodes], read_mostly=read_mostly)
+            store = self.connect()
+        elif deployment == "served":
+            store = ServedMembers(self)
+            return store, store.api
         elif deployment == "open":
             store = tenure.open(self.directory, cluster=self.cluster_name, redis=redis, admin=admin, **member)
         elif deployment == "class":
@@ -164,6 +164,12 @@ class Machine:
                 engine.close()
                 raise
         return store, store
+
+    def connect(self):
+        nodes, read_mostly = self.cluster.member_nodes, self.cluster.read_mostly
+        if self.cluster.deployment == "served":
+            return connect_to_groups(nodes, read_mostly)
+        return tenure.connect([f"{host_of(node)}:{REDIS_PORT}" for node in nodes], read_mostly=read_mostly)
 
     # ---- stopping
 
