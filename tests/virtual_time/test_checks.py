@@ -95,6 +95,8 @@ PLANTED_BUGS = [
     ("settings show half of a transaction", "read_groups_apart", Case("mirrors", only="served,Triplets")),
     ("a read is older than what was seen before it", "use_whole_leases", Case("leases", faults="none")),
     ("a read is older than what was seen before it", "keep_values_in_a_new_period", Case("leases", faults="none")),
+    ("a read shows half a transaction", "miss_the_last_key", Case("leases", faults="none")),
+    ("a counter differs from its increments", "count_an_increment_twice", Case("leases", faults="none")),
     ("a reader mixes two states", "trust_lost_pins", Case("pins")),
     ("a reader sees a key that had expired before it began", "read_at_the_logged_time", Case("pins", faults="none")),
     ("a setting went back", "show_random_settings", calm("Settings")),

@@ -1,6 +1,6 @@
 """Bugs in what clients of `tenure.connect` read."""
 
-from tests.virtual_time.driver.planted.planting import at_start, instead_of
+from tests.virtual_time.driver.planted.planting import at_start, in_api, instead_of
 
 from tenure._api.checked_state import CheckedState
 from tenure._api.pins import Pin
@@ -33,3 +33,13 @@ async def keep_values_in_a_new_period(renew, client_leases, *arguments):
     for prefix, lease in granted.items():
         lease.values.update(values[prefix])
     return granted
+
+
+@in_api("get_many")
+def miss_the_last_key(get_many, keys, **options):
+    return [*get_many(keys, **options)[:-1], None]
+
+
+@in_api("increment")
+def count_an_increment_twice(increment, key, **options):
+    return increment(key, 2, **options)
