@@ -27,18 +27,26 @@ MODULES = {
     "_services/locks/renewal_batches.py": "services/test_renewals.py",
     "_services/locks/renewals.py": "services/test_renewals.py",
     "_services/schedules/plans.py": "services/test_plans.py",
+    "_services/schedules/runner.py": "services/test_runner.py",
     "django/_cache_prefixes.py": "django/test_cache_prefixes.py",
     "engine/_machines/code_history.py": "engine/test_code_history.py",
     "engine/_machines/comparisons.py": "engine/test_comparisons.py",
+    "migration/comparison.py": "migration/test_comparison.py",
+    "migration/copying.py": "migration/test_copying.py",
     "migration/early_ttls.py": "migration/test_early_ttls.py",
+    "migration/following.py": "migration/test_following.py",
     "migration/held_ttls.py": "migration/test_held_ttls.py",
+    "migration/mirroring.py": "migration/test_mirroring.py",
     "migration/replay.py": "migration/test_replay.py",
     "migration/rewrites.py": "migration/test_rewrites.py",
     "migration/skipped_keys.py": "migration/test_skipped_keys.py",
     "migration/written_keys.py": "migration/test_written_keys.py",
 }
-# Lines that only build a message: one that logs, one that has a sentence, and an error with a constant text.
-MESSAGE_PATTERNS = [r"logger\.\w+\(|warn_throttled\(", r'"[^"]*[a-z}] [a-z]+ [^"]*"', r"raise \w+\(\w+_ERROR\b"]
+MESSAGE_PATTERNS = [  # of lines that only build a message
+    r"logger\.\w+\(|warn_throttled\(|progress\.(begin|advance)\(",
+    r'"[^"]*[a-z}] [a-z]+ [^"]*"',  # a sentence
+    r"raise \w+\(\w+_ERROR\b",
+]
 # pytest starts once for each mutant, so it loads nothing that these tests can do without.
 PYTEST_OPTIONS = [
     *("--import-mode=importlib", "--confcutdir=tests/unit", "--disable-plugin-autoload", "--assert=plain", "--tb=no"),

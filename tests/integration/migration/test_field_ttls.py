@@ -9,7 +9,6 @@ from tests.harness.waiting import wait_until
 import tenure
 from tenure.migration import copying
 from tenure.migration.report import Report
-from tenure.migration.values import Collection, Entry
 
 from .backups import back_up, run
 from .imports import copy, follow, saved
@@ -111,19 +110,3 @@ def test_field_that_expired_on_a_lagging_target_is_recopied_at_switchover(newer,
 
     assert follow(newer, member, renew_while_nothing_is_applied) == Report(1)
     assert member("HPEXPIRETIME hash FIELDS 2 lasts renewed") == [-1, DATE_MS]
-
-
-def test_verification_tolerates_missing_fields_only_near_expiry(monkeypatch):
-    monkeypatch.setattr(copying, "now_ms", lambda: DATE_MS)
-
-    def entry(**ttls_ms):
-        elements = [word for name in ttls_ms for word in (name.encode(), b"v")]
-        expiries = {name.encode(): DATE_MS + ttl_ms for name, ttl_ms in ttls_ms.items() if ttl_ms}
-        return Entry(0, b"key", Collection("hash", elements, expiries), None)
-
-    assert copying.matches(entry(a=0, b=100), entry(a=0))
-    assert copying.matches(entry(b=100), None)
-    assert not copying.matches(entry(a=0, b=100), None)
-    assert not copying.matches(entry(a=0, b=60_000), entry(a=0))
-    assert not copying.matches(entry(a=0, b=100), entry(a=0, b=0))
-    assert not copying.matches(entry(a=60_000), entry(a=70_000))
