@@ -16,6 +16,7 @@ from click.testing import CliRunner
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.platforms import AZURE
 from tests.harness.ports import free_port
+from tests.harness.redis_limits import long_time_limits
 from tests.harness.served_groups import ServedGroups
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
@@ -208,6 +209,16 @@ def test_values_of_an_earlier_period_are_dropped(scene):
     assert scene.reader.get("f/a") == b"2"
 
 
+def test_values_are_dropped_once_they_exceed_the_limit(scene, monkeypatch):
+    (lease,) = scene.reader._backend.leases.leases
+    monkeypatch.setattr(leases, "MAX_BYTES", 3 * leases.ENTRY_BYTES)
+    for key in ("f/b", "f/c", "f/d"):
+        until_hit(scene.reader, lambda key=key: scene.reader.get(key))
+    assert list(lease.values) == [b"f/d"]
+    until_hit(scene.reader, lambda: scene.reader.get("f/a"))
+    assert list(lease.values) == [b"f/d", b"f/a"]
+
+
 # ------------------------------------------------------------------------------------------------------------- writers
 
 
@@ -275,6 +286,17 @@ def test_only_writes_under_the_prefix_wait(scene):
     with tenure.connect(scene.cluster.engines[2].redis_address, timeout=HANG_S) as client:
         asyncio.run(write(client))
     assert scene.reader.get("f/a") == b"2"
+
+
+@long_time_limits()
+def test_script_that_runs_long_enough_to_pause_waits_too(scene):
+    script = "for _ = 1, 3000000 do end return redis.call('INCR', 'f/a')"
+    with redis.Redis("127.0.0.1", scene.port(1), socket_timeout=HANG_S) as client, ThreadPoolExecutor() as pool:
+        write = pool.submit(client.eval, script, 0)
+        wait_until(lambda: write.done() or scene.delayed_writes())
+        assert (write.done(), scene.leader.get("f/a")) == (False, b"1")
+        scene.end_leases()
+        assert write.result() == 2
 
 
 @pytest.mark.parametrize("member", [1, 2], ids=["leader", "follower"])
