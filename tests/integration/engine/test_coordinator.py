@@ -14,7 +14,6 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-from tenure import KeyValue
 from tenure._api.codec import pin
 from tenure.coordinator import Coordinator
 from tenure.errors import Closed, InvalidArgument, Timeout, TooLarge
@@ -90,33 +89,6 @@ def test_follower_read_falls_back_to_a_quorum(cluster):
     for follower in followers_of(cluster):
         assert follower.try_lease_read() is None
         assert follower.kv.get(b"seen") == b"everywhere"
-
-
-def test_basic_key_value_operations(cluster):
-    kv = leader_of(cluster).kv
-    assert isinstance(kv, KeyValue)
-    assert kv.get(b"k") is None
-    assert not kv.exists(b"k")
-    kv.set(b"k", b"1")
-    assert kv.exists(b"k")
-    assert kv.get(b"k") == b"1"
-    assert kv.increment(b"k") == 2
-    assert kv.increment(b"k", -5) == -3
-    assert kv.append(b"k", b"7") == 3
-    assert kv.get(b"k") == b"-37"
-    assert not kv.set_if_absent(b"k", b"x")
-    assert kv.set_if_absent(b"fresh", b"x")
-    assert not kv.compare_and_set(b"k", b"wrong", b"y")
-    assert kv.compare_and_set(b"k", b"-37", b"y")
-    assert not kv.compare_and_set(b"k", None, b"z")
-    assert kv.compare_and_set(b"none", None, b"z")
-    kv.set_many({b"a": b"1", b"b": b"2"})
-    kv.set_many({})
-    assert kv.get_many([b"a", b"b", b"c", b"k"]) == [b"1", b"2", None, b"y"]
-    assert len(kv) >= 5
-    assert kv.delete(b"a", b"b", b"c") == 2
-    assert kv.delete() == 0
-    assert kv.get_many(iter([b"a"])) == [None]
 
 
 def test_rejected_increment_leaves_the_value_unchanged(cluster):
@@ -316,7 +288,9 @@ def test_every_read_uses_a_quorum_when_leases_are_disabled():
             assert coordinator.kv.get(b"k") == b"v"
             assert coordinator.try_lease_read() is None
         assert coordinator.engine.status().counters["reads"] == before + 5
-        assert coordinator.lease_remaining_ns == 0
+        assert (coordinator.lease_remaining_ns, coordinator.engine.last_quorum_ack_ns) == (0, 0)
+        index = coordinator.engine.applied_index
+        assert (coordinator.engine.try_lease_read(), coordinator.engine.lease_read() >= index) == (None, True)
 
 
 def test_closed_coordinator_rejects_async_calls_while_engine_is_open(cluster):

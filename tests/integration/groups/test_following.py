@@ -130,6 +130,7 @@ def test_key_that_expires_early_in_the_target_is_copied_again(one, three):
         follow(one.url(1), three, lambda: copy.set("worker", b"up", ex=0.001), lambda: copy.get("worker") == b"up")
 
 
+@pytest.mark.long
 def test_stray_writes_to_the_target_are_undone(source, three):
     source("SET colour green")
     with three.connect() as copy:
@@ -137,6 +138,7 @@ def test_stray_writes_to_the_target_are_undone(source, three):
     assert (items(three), report.different) == ({b"colour": b"green"}, [])
 
 
+@pytest.mark.long
 def test_large_key_that_keeps_changing_is_copied_at_the_switch(source, three, monkeypatch):
     monkeypatch.setattr(mirroring, "LARGE_KEY_REST_S", 3600)
     source("SET large", value := b"x" * (2 << 20))
@@ -149,6 +151,7 @@ def test_large_key_that_keeps_changing_is_copied_at_the_switch(source, three, mo
         assert copy["large"] == value + b"y"
 
 
+@pytest.mark.long
 def test_switch_waits_for_writers_but_not_for_expiring_keys(source, three, monkeypatch):
     """A client writes before each round, until the import has complained. Keys then go on expiring."""
     notes, run_round = Notes(), mirroring.Mirror._round
@@ -165,6 +168,7 @@ def test_switch_waits_for_writers_but_not_for_expiring_keys(source, three, monke
     assert items(three)[b"count"] == source("GET count")
 
 
+@pytest.mark.long
 def test_other_databases_are_reported_unless_their_keys_are_gone_by_the_switch(source, three):
     with Client(source.port, 2) as other:
         other("MSET kept 1 gone 2")
@@ -185,6 +189,7 @@ def test_interrupted_import_continues_and_makes_up_for_missed_changes(source, th
     assert items(three) == {b"changed": b"3", b"added": b"4"}
 
 
+@pytest.mark.long
 def test_import_survives_restarts_of_source_and_target(one, three):
     def restart(store, id):
         store.kill(id)
@@ -197,6 +202,7 @@ def test_import_survives_restarts_of_source_and_target(one, three):
     assert items(three) == {b"restarts": b"2"}
 
 
+@pytest.mark.long
 def test_switch_waits_for_members_that_have_stopped_with_their_service(one, three, monkeypatch):
     monkeypatch.setattr(mirroring, "RETRY_S", 0)
     monkeypatch.setattr(mirroring, "SOURCE_RETRY_S", 0.01)
@@ -242,6 +248,7 @@ def test_source_that_restarts_empty_does_not_empty_the_target(three, tmp_path, m
     assert not is_unfinished(three)
 
 
+@pytest.mark.long
 def test_another_source_takes_over_only_with_replace(one, redis, three):
     redis("SET from redis")
     with pytest.raises(Stopped):
@@ -254,6 +261,7 @@ def test_another_source_takes_over_only_with_replace(one, redis, three):
     assert items(three) == {b"other": b"tenure"}
 
 
+@pytest.mark.long
 def test_unsuitable_sources_are_refused(redis, three, tmp_path):
     with pytest.raises(MigrationError, match="are the same store"):
         follow(three.url(2), three)

@@ -71,6 +71,7 @@ def test_repeated_import_copies_missing_keys_and_keeps_differing_ones(start, mem
     assert member("GET changed") == b"3"
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("to_file", [False, True])
 def test_verification_reports_keys_changed_during_the_copy(start, member, to_file, tmp_path):
     source = start()
@@ -107,6 +108,7 @@ class At(Notes):
             self.step()
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("to_file", [False, True])
 def test_copy_fails_if_the_source_restarts_empty(start, member, to_file, tmp_path):
     source = start()
@@ -124,6 +126,7 @@ def test_copy_fails_if_the_source_restarts_empty(start, member, to_file, tmp_pat
     assert not (tmp_path / "out.rdb").exists()
 
 
+@pytest.mark.long
 def test_keys_deleted_from_the_source_during_the_copy_are_reported(start, member):
     source = start()
     source("MSET a 1 b 2 c 3")
@@ -131,6 +134,7 @@ def test_keys_deleted_from_the_source_during_the_copy_are_reported(start, member
     assert reported.startswith("at least 2 keys")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("to_file", [False, True])
 def test_function_libraries_are_compared(start, member, to_file, tmp_path):
     source = start()
@@ -168,6 +172,7 @@ def test_value_size_limit_applies_to_strings_but_not_collections(start, member):
     assert target("LINDEX list 69") == bytes([69]) * 2**20
 
 
+@pytest.mark.long
 def test_keys_in_a_database_missing_from_the_target_are_reported(start, member):
     source = start("redis-server", "--databases", "20")
     source("MSET near 1 far 2")

@@ -59,6 +59,7 @@ def test_live_import_and_export_round_trip_preserves_all_data(start, member, pro
     assert_equal(source, target)
 
 
+@pytest.mark.long
 def test_ttl_extension_during_replication_lag_does_not_lose_the_key(start, member):
     source, notes = start("redis-server", "--repl-diskless-sync", "no"), Notes()
 
@@ -125,6 +126,7 @@ def test_interactive_switchover_works_over_tls(start, member, tmp_path):
             os.close(terminal)
 
 
+@pytest.mark.long
 def test_existing_target_keys_are_deleted_only_with_replace(start, member):
     source = start()
     source("SET theirs 1")
@@ -140,6 +142,7 @@ def test_existing_target_keys_are_deleted_only_with_replace(start, member):
     assert member("KEYS *") == [b"theirs"]
 
 
+@pytest.mark.long
 def test_writes_to_the_target_are_reported_and_kept(start, member):
     source = start()
     source("SET shared theirs")
@@ -225,6 +228,7 @@ def test_oversized_transaction_is_applied_in_parts(start):
         assert assert_equal(source, target) == 7
 
 
+@pytest.mark.long
 def test_switchover_after_the_source_dies_lists_rejected_commands(start, member, monkeypatch):
     source = start("redis-server", "--rename-command", "APPEND", "ATTACH")
 

@@ -46,6 +46,7 @@ class Reacting(Notes):
             self.steps.pop()()
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize(
     ("promoted", "stock"), [(False, b"new"), (True, b"old")], ids=["link repaired", "replica promoted"]
 )
@@ -58,6 +59,7 @@ def test_switchover_waits_while_the_replication_link_is_down(primary, replica, m
     assert (notes.steps, member("GET stock")) == ([], stock)
 
 
+@pytest.mark.long
 def test_switchover_waits_while_the_primary_is_unresponsive(primary, replica, member):
     process = primary.info("server")["process_id"]
 
@@ -77,6 +79,7 @@ def test_copy_from_a_disconnected_replica_is_reported_as_incomplete(primary, rep
     assert f"has not heard from its primary 127.0.0.1:{primary.port}" in reason
 
 
+@pytest.mark.long
 def test_copy_reports_an_unresponsive_primary(primary, replica, member, monkeypatch):
     primary("CONFIG SET repl-ping-replica-period 100000")
     primary("SET stock new")

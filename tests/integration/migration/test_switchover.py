@@ -55,6 +55,7 @@ def follow_through(source, target, *steps, notes=None, **options):
     return following.follow(source.url, target.url, Notes() if notes is None else notes, switch_requested, **options)
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("way", ["exact", "repair", "no check"])
 def test_switchover_cost_is_independent_of_untouched_keys(start, member, sent, way):
     source, counts = start("redis-server", "--rename-command", "APPEND", "ATTACH"), []
@@ -77,6 +78,7 @@ def test_switchover_cost_is_independent_of_untouched_keys(start, member, sent, w
     assert 0 < sum(counts[1].values()) < 30
 
 
+@pytest.mark.long
 def test_idle_keys_are_compared_before_switchover(start, member, sent, monkeypatch):
     monkeypatch.setattr(comparison, "MIN_UNCHANGED_S", 0.01)
     source = start()
@@ -88,6 +90,7 @@ def test_idle_keys_are_compared_before_switchover(start, member, sent, monkeypat
     assert (report, sent) == (Report(700), {})
 
 
+@pytest.mark.long
 def test_frequently_changing_large_key_is_reread_only_once(start, member, sent, monkeypatch):
     monkeypatch.setattr(comparison, "MIN_UNCHANGED_S", 0.0)
     source = start()
@@ -116,6 +119,7 @@ def test_target_write_after_key_comparison_is_detected(start, cluster, member):
     assert sorted(follow(source, member, meddle).different) == sorted(expected)
 
 
+@pytest.mark.long
 def test_initial_copy_errors_are_detected_in_untouched_keys(start, member):
     source = start()
     source("MSET same 1 changed 1 lost 1")
@@ -173,6 +177,7 @@ def test_all_keys_are_rechecked_when_changed_keys_are_unknown(start, member, cau
         assert "b'moved' in database 3" in report.different
 
 
+@pytest.mark.long
 def test_full_recomparison_runs_before_switchover(start, member, sent, monkeypatch):
     monkeypatch.setattr(comparison, "RESWEEP_DELAY_S", 0.01)
     source, notes = start(), Notes()
@@ -182,6 +187,7 @@ def test_full_recomparison_runs_before_switchover(start, member, sent, monkeypat
     assert sent[b"SCAN"] == 0
 
 
+@pytest.mark.long
 def test_target_without_tracking_is_fully_compared_at_switchover(start):
     source, target, notes = start(), start("redis-server", "--rename-command", "SUBSCRIBE", ""), Notes()
     source("MSET same 1 changed 1")
@@ -227,6 +233,7 @@ def test_key_that_expires_on_the_target_during_a_stall_is_recopied(start, member
     assert follow(source, member, stall, check=check) == Report(assert_equal(source, member))
 
 
+@pytest.mark.long
 def test_differing_function_library_is_reported_at_switchover(start, member):
     source = start()
     source("FUNCTION LOAD", LIBRARY)
@@ -257,6 +264,7 @@ def test_switchover_waits_for_a_client_that_only_deletes(start, member, program)
     assert notes.steps == []
 
 
+@pytest.mark.long
 def test_expiring_keys_do_not_delay_switchover(start, member):
     source = start()
     source("SET lasting 1")

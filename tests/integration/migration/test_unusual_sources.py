@@ -158,6 +158,7 @@ def test_environment_variable_allows_an_empty_source(start, member, monkeypatch)
     assert tenure("import", source.url, member.url) == "0 keys copied, 0 not copied, 0 different\n"
 
 
+@pytest.mark.long
 def test_following_an_empty_source_succeeds_only_after_a_write(start, member):
     source = start()
     with pytest.raises(MigrationError, match="no client has written"):
@@ -165,6 +166,7 @@ def test_following_an_empty_source_succeeds_only_after_a_write(start, member):
     assert follow(source, member, lambda: source.pipeline().rpush("jobs", 1).lpop("jobs").execute()) == Report()
 
 
+@pytest.mark.long
 def test_empty_source_cannot_replace_an_unfinished_import(start, member):
     source, empty = start(), start()
     source("SET only-copy 1")

@@ -56,28 +56,6 @@ def kv(cluster):
         yield connected
 
 
-def test_basic_key_operations_work_remotely(cluster, kv):
-    assert kv.get("k") is None
-    kv.set("k", b"1", ex=1000)
-    assert 1000 - HANG_S < kv.ttl("k") <= 1000
-    assert kv.persist("k")
-    assert kv.ttl("k") == math.inf
-    assert kv.increment("k", 41) == 42
-    assert kv.append("k", b"!") == 3
-    assert kv.compare_and_set("k", b"42!", b"new")
-    assert not kv.compare_and_set("k", b"42!", b"newer")
-    assert not kv.set_if_absent("k", b"")
-    assert kv.expire("k", ex=1000)
-    kv.set_many({"a": b"1", "b": b"2"})
-    assert kv.get_many(["a", "none", "b"]) == [b"1", None, b"2"]
-    assert kv["a"] == cluster.leader["a"] == b"1"
-    assert "b" in kv
-    assert len(kv) == 3
-    assert kv.delete("a", "none") == 1
-    with pytest.raises(InvalidArgument, match="not a number"):
-        kv.increment("k")
-
-
 def gives_up(*_):
     raise TimeoutError("timed out")  # mimics a socket timeout
 

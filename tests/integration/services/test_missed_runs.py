@@ -31,6 +31,7 @@ def is_shown(store, kind, name):
     return any((one.kind, one.subject) == (kind, name.encode()) for one in problems.list_problems(store._backend))
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("catch_up", [True, False])
 def test_skipped_runs_are_logged_and_shown(connect, caplog, catch_up):
     store, name = connect(), f"skipping {catch_up}"
@@ -41,6 +42,7 @@ def test_skipped_runs_are_logged_and_shown(connect, caplog, catch_up):
     assert f"runs from 1997-05-19 00:00:00+00:00 up to but not including {following}" in caplog.text
 
 
+@pytest.mark.long
 def test_catch_up_run_is_not_reported_as_missed(connect, caplog):
     store = connect()
     store["tenure:schedule:caught up"] = LONG_AGO
@@ -50,6 +52,7 @@ def test_catch_up_run_is_not_reported_as_missed(connect, caplog):
     assert "caught up" not in caplog.text
 
 
+@pytest.mark.long
 def test_a_run_that_waits_for_the_lock_is_reported(connect, caplog, monkeypatch):
     monkeypatch.setattr(schedule_reports, "LATE_MS", 50)
     store = connect()

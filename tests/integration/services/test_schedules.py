@@ -64,6 +64,7 @@ def test_each_run_starts_once_among_several_processes(connect):
     assert {run.attempt for run in runs} == {1}
 
 
+@pytest.mark.long
 def test_new_schedule_has_no_catch_up_run(store):
     runs, schedule = collect(store, RARELY)
     wait_until(lambda: KEY in store, "it is recorded")
@@ -130,6 +131,7 @@ def test_process_with_other_times_runs_only_what_the_latest_declaration_misses(c
     assert runs == [new_hours, old_hours]
 
 
+@pytest.mark.long
 def test_schedule_change_is_not_retroactive(connect):
     store = connect()
     store[KEY] = Record(1, "done", 1, 1).encode()
@@ -137,6 +139,7 @@ def test_schedule_change_is_not_retroactive(connect):
     assert runs.get(timeout=HANG_S).attempt == 1
 
 
+@pytest.mark.long
 def test_record_dated_in_the_future_does_not_block_the_schedule(connect, caplog):
     store = connect()
     store[KEY] = done_at(datetime(2099, 1, 1, tzinfo=UTC))
@@ -192,6 +195,7 @@ def test_job_exception_is_recorded_and_the_schedule_continues(connect, caplog):
     wait_until(lambda: len(runs) > 2, "it takes part again")
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("retry", [True, False])
 def test_run_in_a_killed_process_is_retried_or_marked_failed(addresses, connect, retry):
     store = connect()
@@ -216,6 +220,7 @@ def test_run_in_a_killed_process_is_retried_or_marked_failed(addresses, connect,
     assert runs.empty()
 
 
+@pytest.mark.long
 def test_run_is_marked_failed_after_five_crashed_attempts(connect):
     store = connect()
     store[KEY] = Record(int(time.time() * 1000), "running", 5, 1).encode()

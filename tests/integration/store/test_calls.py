@@ -72,6 +72,7 @@ def test_get_set_and_delete_multiple_keys(store):
     assert store.get_many(iter(MANY)) == list(MANY.values())
     assert store.get_many([]) == []
     assert store.delete(*MANY, "none") == 20
+    store.set_many({})
     store.set_many({"some/a": b"1", "some/b": b"2"})
     assert store.get_many(["some/b", "some/a"]) == [b"2", b"1"]
 
@@ -93,7 +94,8 @@ def test_conditional_writes_apply_only_if_the_condition_holds(store):
 
 
 def test_increment_append_and_pop(store):
-    assert (store.increment("n"), store.increment("n", 41), store.append("n", b"!")) == (1, 42, 3)
+    assert (store.increment("n"), store.increment("n", -4), store.increment("n", 45)) == (1, -3, 42)
+    assert store.append("n", b"!") == 3
     with pytest.raises(InvalidArgument, match="not a number"):
         store.increment("n")
     assert (store.pop("n"), store.pop("n", None)) == (b"42!", None)
