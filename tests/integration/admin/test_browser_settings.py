@@ -174,6 +174,18 @@ def test_save_that_outlasts_its_dialog_reports_its_outcome(page, member, member_
 
 
 @pytest.mark.long
+def test_slow_sign_in_leaves_the_focus_where_the_operator_has_put_it(page, member, member_page):
+    member.settings("shop/", Shop)
+    member["shop/banner"] = b"sale"
+    held = hold_requests(page, "keys")
+    unlock(page, member_page)
+    (edit := page.get_by_role("button", name="Edit: shop/page_size")).focus()
+    wait_until(lambda: page.title() and held)[0].continue_()
+    expect(page.locator("#key-rows")).to_contain_text("shop/banner")
+    expect(edit).to_be_focused()
+
+
+@pytest.mark.long
 def test_conflict_shows_the_current_value_which_can_then_be_replaced(page, member, member_page):
     member.settings("shop/", Shop)
     unlock(page, member_page)

@@ -23,8 +23,9 @@ function lock(reason = "Enter the admin token to see schedules, settings, limits
 async function load() {
   const service = await loadService();
   if (refused) return;
-  byId("gate").hidden = true;
   byId("service").hidden = false;
+  if (byId("gate").contains(document.activeElement)) byId("service").focus({ preventScroll: true });
+  byId("gate").hidden = true;
   byId("sign-out").hidden = !token();
   if (!service) return;
   byId("keys").hidden = !service.has_keys;
@@ -52,7 +53,6 @@ byId("sign-in").onsubmit = async (event) => {
   keepToken(text);
   refused = false;
   await load();
-  if (!refused) byId("service").focus({ preventScroll: true });
 };
 byId("sign-out").onclick = () => {
   lock();
