@@ -26,7 +26,7 @@ from tenure.migration import (
 )
 from tenure.migration.connection import ErrorReply, Interrupted
 from tenure.migration.decoder import decode_payload
-from tenure.migration.dump_file import write_dump
+from tenure.migration.dump_file import records
 from tenure.migration.encoder import encode
 from tenure.migration.unfinished import CHECKPOINT_KEY
 from tenure.migration.values import Entry
@@ -136,7 +136,8 @@ class Host:
         self.redis_version, self.databases, self.groups, self.skew_ms, self.max_bytes = "7.4.0", 16, 1, 0, 1 << 29
         self.versions, self.held, self.lock_requests = [1], [], []
         self.is_up, self.life, self.primary, self.lag_s = True, 1, None, 0.0
-        self.stream, self.backlog_start, self.connections, self._pinged_s = [], 0, set(), 0.0
+        self.stream, self.stream_database, self.backlog_start = [], 0, 0
+        self.connections, self._pinged_s = set(), 0.0
 
     # ------------------------------------------------------------------------------------------------- what tests do
 
@@ -152,7 +153,8 @@ class Host:
         name, *arguments = (word if isinstance(word, bytes) else word.encode() for word in command)
         reply = getattr(self, "_" + name.decode().lower())(database, *arguments)
         if not isinstance(reply, ErrorReply):
-            self._replicate([b"SELECT", b"%d" % database], [name, *arguments])
+            self._replicate(*[[b"SELECT", b"%d" % database]] * (database != self.stream_database), [name, *arguments])
+            self.stream_database = database
         return reply
 
     def damage(self, key, value, database=0):
@@ -196,7 +198,8 @@ class Host:
         """Come back with only these keys."""
         self.disconnect()
         self.keys = {(0, key.encode()): (value.encode(), None) for key, value in contents.items()}
-        self.is_up, self.life, self.stream, self.backlog_start = True, self.life + 1, [], 0
+        self.is_up, self.life = True, self.life + 1
+        self.stream, self.stream_database, self.backlog_start = [], 0, 0
 
     def lose_backlog(self):
         self.backlog_start = len(self.stream)
@@ -430,9 +433,10 @@ class Link:
 
     def receive_dump(self, progress):
         entries = [Entry(*address, *stored) for address, stored in self._host.keys.items()]
-        write_dump(file := io.BytesIO(), self._host.libraries, entries, compress=False)
+        metadata = {b"repl-stream-db": b"%d" % self._host.stream_database}
+        dump = b"".join(records(self._host.libraries, entries, metadata)) + bytes(8)  # without a checksum
         progress.begin("receiving the dump")
-        return file
+        return io.BytesIO(dump)
 
     def start(self):
         self._position = self.offset

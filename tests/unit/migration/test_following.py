@@ -24,11 +24,11 @@ def stock(source):
 
 @pytest.mark.parametrize("check", [True, False])
 def test_target_gets_the_dump_and_each_later_write_once(world, source, target, check):
-    source.set("b", database=3)
     source.libraries = [LIBRARY]
     source.set("gone")
-    world.when("receiving the dump", source.do, "INCR", "a")
-    world.at(1, source.do, "INCR", "b", database=3)
+    source.set("b", database=3)
+    world.when("receiving the dump", source.do, "INCR", "b", database=3)
+    world.at(1, source.do, "INCR", "a")
     world.at(2.99, source.do, "DEL", "gone")
     assert world.follow(check=check) == Report(copied=2)
     assert (target.contents(), target.libraries, target.checkpoint) == ({"a": "2", "3:b": "2"}, [LIBRARY], None)
@@ -54,7 +54,7 @@ def test_operator_and_source_are_told_how_far_the_import_is(world, source):
     world.follow()
     lines = [line.removeprefix("following: ") for line in world.activities if line.startswith("following")]
     assert lines[:2] == ["0 writes, 0 bytes behind", "1 writes, 0 bytes behind"]
-    assert (len(lines), max(acknowledged)) == (3, 4)
+    assert (len(lines), max(acknowledged)) == (3, 2)
 
 
 @pytest.mark.parametrize(
@@ -181,7 +181,7 @@ def test_second_run_continues_or_needs_replace(world, source, target, mishap, op
     else:
         assert world.follow(**options) == Report(copied=len(contents))
     assert (target.contents(), target.checkpoint is None) == (contents, error is None)
-    assert world.count("continuing at replication offset 6") == (mishap == "nothing")
+    assert world.count("continuing at replication offset 3") == (mishap == "nothing")
 
 
 @pytest.mark.parametrize(("kept", "cause"), [({}, "no client has written"), ({"a": "1"}, "the only copy")])
@@ -221,6 +221,15 @@ def test_running_import_never_starts_over(world, source, target, is_second_run, 
     with pytest.raises(MigrationError, match="keep the target's data"):
         world.follow(replace=True, allow_empty=True)
     assert (target.contents(), world.count("first copy")) == ({"a": "1"}, 1)
+
+
+def test_writes_that_have_arrived_are_applied_although_the_source_has_lost_them(world, source, target):
+    for key in "bcdef":
+        world.when("catching up", source.set, key)
+    world.when("catching up", source.restart)
+    with pytest.raises(MigrationError, match="keep the target's data"):
+        world.follow()
+    assert sorted(target.contents()) == list("abcdef")
 
 
 def test_broken_link_loses_and_repeats_no_write(world, source, target):
@@ -290,6 +299,13 @@ def test_key_does_not_expire_in_the_target_while_its_renewal_is_on_the_way(world
     assert (expiries, world.count("copied again")) == ([1 + HOLD_OFFSET_MS / 1000], 0)
 
 
+def test_key_that_has_expired_in_the_dump_is_copied_since_it_may_have_been_renewed(world, source, target):
+    source.set("session", ttl_s=1)
+    world.when("receiving the dump", source.do, "PEXPIREAT", "session", str(world.now_ms() + 100_000))
+    world.when("receiving the dump", world.sleep, 2)
+    assert (world.follow(), target.expiry_s("session")) == (Report(copied=2), 100)
+
+
 # ------------------------------------------------------------------------------------------------------------ switching
 
 
@@ -324,14 +340,15 @@ def test_effects_of_rejected_writes_are_repaired(world, source, target, check):
     target.databases, target.max_bytes = 4, 50
     target.errors = {"INCR": "ERR unknown command", "DEL b": "ERR not now", "FUNCTION LOAD": "ERR not now"}
     source.set("b", database=2)
-    source.set("large")
-    for command in [("INCR", "a"), ("INCR", "new"), ("FUNCTION", "LOAD", LIBRARY), ("SET", "large", "x" * 60)]:
+    source.set("large", database=1)
+    for command in [("INCR", "a"), ("INCR", "new"), ("FUNCTION", "LOAD", LIBRARY)]:
         world.at(1, source.do, *command)
+    world.at(1, source.set, "large", "x" * 60, database=1)
     world.at(1, source.do, "DEL", "b", database=2)
     world.at(1, source.set, "far", database=5)
     world.at(2, target.errors.clear)
     report = world.follow(check=check)
-    assert (sorted(report.refused), report.different) == (["b'far' in database 5", "b'large'"], [])
+    assert (sorted(report.refused), report.different) == (["b'far' in database 5", "b'large' in database 1"], [])
     assert (target.contents(), target.libraries) == ({"a": "2", "new": "1"}, [LIBRARY])
     assert world.count("2 keys copied again, 2 deleted") == 1
 
@@ -369,6 +386,8 @@ def test_source_that_restarts_during_the_switch_overwrites_and_deletes_nothing(
     world.at(2.9, source.do, "INCR", "a")
     world.at(2.9, source.set, "b")
     world.when(activity, source.restart, **contents)
+    for _ in range(10):  # so that only the id of its history shows the restart
+        world.when(activity, source.do, "DEL", "other")
     with pytest.raises(MigrationError, match="no longer has the writes"):
         world.follow()
     assert target.contents() == {"a": "1", "b": "1"}
