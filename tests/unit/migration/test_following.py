@@ -335,6 +335,17 @@ def test_write_during_the_switch_is_not_lost(world, source, target, activity, la
     assert world.count("copied again") == (activity != "waiting for the writers")  # its TTLs were already running
 
 
+def test_write_while_the_last_ttl_is_started_is_not_lost(world, source, target):
+    def write_and_expire(*arguments):
+        del target._pexpireat
+        source.do("INCR", "a")
+        return target._pexpireat(*arguments)
+
+    source.set("session", ttl_s=100)
+    world.when("starting the last TTLs", setattr, target, "_pexpireat", write_and_expire)
+    assert (world.follow(), target.contents()) == (Report(copied=2), {"a": "2", "session": "1"})
+
+
 @pytest.mark.parametrize("check", [True, False])
 def test_effects_of_rejected_writes_are_repaired(world, source, target, check):
     target.databases, target.max_bytes = 4, 50

@@ -7,7 +7,7 @@ pytest.importorskip("redis")
 from tenure._api.lock_names import EPHEMERAL_PREFIX
 from tenure._services.settings.secrets import MARK_PREFIX
 from tenure.migration.connection import RETRY_S, Interrupted
-from tenure.migration.mirroring import ABANDON_HINT, ABANDON_WARNING, LARGE_KEY_REST_S, SERVE_SOURCE_HINT
+from tenure.migration.mirroring import ABANDON_HINT, ABANDON_WARNING, LARGE_KEY_REST_S, SERVE_SOURCE_HINT, Mirror
 from tenure.migration.parts import PART_BYTES
 from tenure.migration.report import MigrationError, NothingFound, Report
 from tenure.migration.unfinished import CHECKPOINT_KEY, STILL_WRITING_MESSAGE
@@ -247,6 +247,21 @@ def test_source_that_loses_its_data_never_empties_the_target(world, source, targ
     world.when(moment, go_back, source)
     with pytest.raises(MigrationError, match="keep the target's data"):
         world.follow(replace=True, allow_empty=True)
+    assert target.contents() == {"a": "1"}
+
+
+@from_both
+def test_source_that_loses_its_data_just_after_its_check_never_empties_the_target(world, source, target, monkeypatch):
+    def check_and_restart(mirror):
+        origin = check(mirror)
+        go_back(source)
+        return origin
+
+    source.versions, check = [20], Mirror._checked_origin
+    world.follow_until_killed()
+    monkeypatch.setattr(Mirror, "_checked_origin", check_and_restart)
+    with pytest.raises(MigrationError, match="keep the target's data"):
+        world.follow()
     assert target.contents() == {"a": "1"}
 
 
