@@ -258,7 +258,7 @@ def test_source_without_anything_to_copy_or_report_is_an_error(source, either, t
 def test_source_with_only_cached_results_can_be_imported_but_replaces_no_dump(source, copy, export):
     source.restart(**{"tenure:cached:price": "1"})
     assert copy() == Report()
-    with pytest.raises(NothingFound):
+    with pytest.raises(NothingFound, match="only results of `cached`"):
         export(replace=True)
 
 
