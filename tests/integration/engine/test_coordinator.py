@@ -106,6 +106,7 @@ def test_rejected_increment_leaves_the_value_unchanged(cluster):
 
 def test_basic_key_value_operations_in_asyncio(cluster):
     kv = leader_of(cluster).kv
+    assert isinstance(kv, tenure.KeyValue)
 
     async def use() -> None:
         aio = kv.aio
