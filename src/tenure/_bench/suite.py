@@ -140,7 +140,7 @@ def measure_fences(effort: Effort) -> Iterator[Finding]:
 
 
 def measure_headlines(live: LiveCluster, directory: Path, effort: Effort) -> Iterator[Finding]:
-    """Compare lease reads with ReadIndex reads on one leader, and `get` with `get` in a cluster without leases."""
+    """Compare lease reads with ReadIndex, and `get` on the leader and a follower with `get` without leases."""
     note = "the kernel chooses the cores"
     turns = live.call_leader("lease_against_read_index", effort.fence_rounds, 1.5)
     yield finding_from_rounds(HEADLINE, "ns", turns, "ReadIndex", note=note)
@@ -148,11 +148,17 @@ def measure_headlines(live: LiveCluster, directory: Path, effort: Effort) -> Ite
     try:
         for cluster in (live, without_leases):
             cluster.call_leader("set_flag")
-        sides = partial(live.call_leader, "get_ns", 1_000), partial(without_leases.call_leader, "median_get_ns", 30)
-        turns = list(alternating_rounds(effort.fence_rounds, 1.5, *sides))
+        by_read_index = partial(without_leases.call_leader, "median_get_ns", 30)
+        on_leader, on_follower = (
+            list(alternating_rounds(effort.fence_rounds, 1.5, side, by_read_index))
+            for side in (partial(live.call_leader, "get_ns", 1_000), partial(live.call_follower, "median_get_ns", 30))
+        )
     finally:
         without_leases.close()
-    yield finding_from_rounds(GET_HEADLINE, "ns", turns, "ReadIndex", note=note)
+    yield finding_from_rounds(GET_HEADLINE, "ns", on_leader, "ReadIndex", note=note)
+    turns = [(ours / 1e3, theirs / 1e3) for ours, theirs in on_follower]
+    yield finding_from_rounds("kv.get(), follower, p50", "us", turns, "ReadIndex", note=note)
+    yield Finding("kv.get(max_age=0.5), follower", live.call_follower("recent_get_ns", 10 * effort.reads), "ns")
 
 
 def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
@@ -181,14 +187,6 @@ def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
         turns = list(zip(values, references, strict=True))
         report.findings.append(finding_from_rounds(name, "ns", turns, reference_name, goal=goal))
     report.shapes.append(Shape("lease read", list(each)))
-
-
-def measure_follower(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
-    """Time `get` on a follower, with and without `max_age`."""
-    each, recent = live.call_follower("follower_gets", 10 * effort.reads)
-    samples = summarize(each)
-    yield Finding("kv.get(), follower, p50", samples.p50 / 1e3, "us", samples=samples)
-    yield Finding("kv.get(max_age=0.5), follower", recent, "ns")
 
 
 def measure_grant_holder(directory: Path, effort: Effort) -> Finding:
@@ -422,7 +420,6 @@ def run(
             report.findings[:0] = measure_headlines(live, Path(folder) / "read-index", effort)
             measure_lease(live, effort, report)
             measure_lmdb(live, Path(folder) / "lmdb", effort, report)
-            report.findings.extend(measure_follower(live, effort))
             report.findings.append(measure_grant_holder(Path(folder) / "grants", effort))
             bare = BareCluster(Path(folder), PAYLOAD_BYTES)
             try:

@@ -96,13 +96,13 @@ def headline_rows() -> Iterator[tuple[str, ...]]:
         return meaning, rounded(ours), reference, describe_ratio(parse_ratio(ratio), parsed(ours)[1], spread)
 
     def ratio_only(meaning: str, name: str, reference: str) -> tuple[str, ...]:
-        """Another row has tenure's figure, from other rounds. A second one would only show how the machine varies."""
+        """Another row has such a figure, from other rounds. A second one would only show how the machine varies."""
         return meaning, "", reference, with_reference(meaning, name)[-1]
 
     script, by_read_index, *_ = found["Lua script, 1 ms"]
     yield with_reference("`get` on the leader, under a lease", GET_HEADLINE)
     yield alone("a lease read, which is the check without the lookup", HEADLINE)
-    yield alone("`get` on a follower, which by default asks the leader", "kv.get(), follower, p50")
+    yield ratio_only("`get` on a follower, which by default asks the leader", "kv.get(), follower, p50", "ReadIndex")
     leaders = "the leader's `get`"
     yield ratio_only(
         '`get` on a follower with `Config(reads="everywhere")`', "kv.get(), follower with a grant", leaders
@@ -120,7 +120,7 @@ def headline_rows() -> Iterator[tuple[str, ...]]:
         yield tuple(max(candidates, key=lambda row: parsed(row[2])[0]))
         if name.startswith("Redis"):
             yield ratio_only("the same", "Redis SET, 50 clients", "stand-alone Redis")
-    yield with_reference("the latency of a durable write", "durable write p50")
+    yield ratio_only("the latency of a durable write", "durable write p50", REFERENCES["skeleton"])
     yield alone("failover: from killing the leader to the next write", FAILOVERS["kill", "write_ms"])
 
 
