@@ -127,6 +127,7 @@ class Host:
         errors: the error reply to a command, by the command's name or by its name and first argument.
         primary: for a replica, whether its link is "up", "down", or "silent" although it seems to be up.
         lag_s: how long a write takes to reach the import.
+        delays_notifications: whether watchers learn of a change only once a client sends DBSIZE or EXISTS.
         received: every command that the import has sent.
     """
 
@@ -137,7 +138,7 @@ class Host:
         self.versions, self.held, self.lock_requests = [1], [], []
         self.is_up, self.life, self.primary, self.lag_s = True, 1, None, 0.0
         self.stream, self.stream_database, self.backlog_start = [], 0, 0
-        self.connections, self._pinged_s = set(), 0.0
+        self.connections, self._pinged_s, self.delays_notifications, self._delayed = set(), 0.0, False, []
 
     # ------------------------------------------------------------------------------------------------- what tests do
 
@@ -223,7 +224,14 @@ class Host:
     def _notify(self, key):
         for one in self.connections:
             if one.is_tracking and (key is None or one.sees(key)):
-                one.messages.append([b"message", b"", key and [key]])
+                self._delayed.append((one, [b"message", b"", key and [key]]))
+        if not self.delays_notifications:
+            self.catch_up()
+
+    def catch_up(self):
+        for one, message in self._delayed:
+            one.messages.append(message)
+        self._delayed.clear()
 
     def _store(self, database, key, value, expires_ms):
         self.keys[database, key] = value, expires_ms
@@ -360,6 +368,8 @@ class Connection:
         for pattern, error in host.errors.items():
             if pattern.encode().split() in ([name], [name, *arguments[:1]]):
                 return ErrorReply(error)
+        if name in (b"DBSIZE", b"EXISTS"):
+            host.catch_up()
         match name, *arguments:
             case [b"PING" | b"WATCH" | b"UNWATCH" | b"HELLO" | b"CLIENT" | b"MEMORY", *_]:
                 return 1

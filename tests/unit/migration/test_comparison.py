@@ -140,9 +140,17 @@ def test_large_key_is_read_again_only_at_the_switch(world, source, target, size,
 
 
 def test_switch_notices_the_latest_write_to_the_target_but_not_the_checkpoint(swept, target):
+    target.delays_notifications = True
     target.set("a", "other")
     target.set(CHECKPOINT_KEY.decode())
     assert swept.finish() == ["a"]
+
+
+def test_released_ttl_does_not_count_as_a_change(world, source, target):
+    run, target.delays_notifications = Import(world), True
+    for host in (source, target):
+        host.set("lasting", ttl_s=1000 + (host is target) * HELD_S)
+    assert (run.work(), run.finish(), source.dumps("lasting")) == ([], [], 1)
 
 
 def test_write_to_the_target_between_two_batches_of_a_sweep_is_noticed(world, source, target):

@@ -274,8 +274,13 @@ def test_empty_damaged_or_missing_dump_is_an_error(copy, dump, tmp_path):
 
 def test_dump_that_lacks_writes_is_reported(copy, dump):
     assert list(copy(dump(aof_base=b"1")).refused) == ["the writes in the .incr.aof files"]
-    report = copy(dump(*(Entry(database, CHECKPOINT_KEY, COPYING, None) for database in (0, 1))))
-    assert (report.copied, list(report.refused)) == (1, [UNCOPIED_DATA_LABEL])
+    assert copy(dump(Entry(1, CHECKPOINT_KEY, COPYING, None))) == Report(copied=1)
+    assert list(copy(dump(Entry(0, CHECKPOINT_KEY, COPYING, None))).refused) == [UNCOPIED_DATA_LABEL]
+
+
+def test_skipped_database_of_a_dump_stops_no_other(target, copy, dump):
+    copy(dump(*(Entry(database, b"a", b"1", None) for database in range(3))), skip_databases=[1])
+    assert sorted(target.contents()) == ["2:a", "a"]
 
 
 def test_source_with_an_unfinished_import_is_reported_and_gets_its_real_ttls(source, target, copy):
@@ -334,8 +339,10 @@ def test_change_of_the_source_is_reported(world, source, either, export, change)
 
 def test_keys_that_expire_during_the_copy_are_no_difference(world, source, copy):
     source.set("expiring", ttl_s=1)
+    source.set("h", hash_of(f=1000))
     world.when("comparing", world.sleep, 2)
-    assert copy() == Report(copied=2)
+    world.when("comparing", source.do, "DEL", "h")  # with its last field
+    assert copy() == Report(copied=3)
 
 
 def test_copy_is_not_compared_without_the_check(world, source, either):

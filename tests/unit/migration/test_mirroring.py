@@ -50,12 +50,17 @@ def test_target_gets_every_key_and_every_change(world, source, target, check):
 def test_other_databases_are_followed_unless_skipped(world, source, target):
     target.databases = 4
     source.set("emptied", database=1)
+    source.set("untouched", database=3)
+    source.set("untouched", database=2)
     source.set("a", database=3)
     world.at(0.5, source.do, "DEL", "emptied", database=1)
     for database in (2, 3, 5):
         world.at(1, source.set, "new", database=database)
     report = world.follow(skip_databases=[3])
-    assert (target.contents(), list(report.refused)) == ({"a": "1", "2:new": "1"}, ["b'new' in database 5"])
+    assert (sorted(target.contents()), list(report.refused)) == (
+        ["2:new", "2:untouched", "a"],
+        ["b'new' in database 5"],
+    )
     assert (report.different, world.count("left out: database 3")) == ([], 1)
 
 
@@ -76,6 +81,30 @@ def test_cached_results_are_neither_copied_nor_waited_for(world, source, target)
         world.at(1 + step * 0.3, source.set, "tenure:cached:price", str(step))
     assert (world.follow(), target.contents(), world.now_s < 2.5) == (Report(copied=1), {"a": "1"}, True)
     assert source.dumps("tenure:cached:price") == 0
+
+
+@pytest.mark.parametrize("is_back", [False, True])
+def test_key_of_another_database_is_copied_by_the_sweep_and_refused_by_its_own_name(world, source, target, is_back):
+    target.max_bytes = 50
+    source.set("b", database=1)
+    world.at(0.5, source.set, "a", "x" * 60, database=1)
+    world.at(1, source.set, "a" if is_back else "b", database=1)
+    assert list(world.follow(check=False).refused) == ["b'a' in database 1"] * (not is_back)
+    assert sorted(target.contents()) == [*["1:a"] * is_back, "1:b", "a"]
+
+
+@from_redis
+def test_change_that_tracking_misses_is_found_in_the_replication_stream(world, source, target):
+    world.at(1, source.damage, "a", "2")
+    world.at(1, lambda: source.stream.append(([b"SWAPDB", b"0", b"1"], 1)))
+    assert (world.follow(), target.contents()) == (Report(copied=1), {"a": "2"})
+
+
+def test_switch_waits_for_the_reports_of_writes_that_were_acknowledged(world, source, target):
+    source.delays_notifications = target.delays_notifications = True
+    world.at(1, source.do, "INCR", "a")
+    world.at(1, target.set, "own")
+    assert (world.follow(), target.contents()) == (Report(copied=1), {"a": "2"})
 
 
 @from_redis

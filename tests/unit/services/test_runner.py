@@ -26,8 +26,8 @@ KEY, REQUEST = b"tenure:schedule:job", b"tenure:schedule-request:job"
 DONE = Outcome("done")
 
 
-def plan_of(every=10, *, catch_up=True, retry=True, time_limit=None):
-    return Plan(every, "job", "UTC", catch_up=catch_up, retry=retry, ttl=10, time_limit=time_limit)
+def plan_of(every=10, *, tz="UTC", catch_up=True, retry=True, time_limit=None):
+    return Plan(every, "job", tz, catch_up=catch_up, retry=retry, ttl=10, time_limit=time_limit)
 
 
 class Group:
@@ -357,6 +357,19 @@ def test_record_far_in_the_future_is_reset(site, due_s, since_s, state, is_reset
     assert (site.starts(), site.logged("was reset")) == ([10] * is_reset, ["WARNING"] * is_reset)
 
 
+def test_reset_record_shows_no_last_run(site):
+    site.group.put(20_000)
+    site.declare()
+    site.advance(1)
+    assert site.group.record.state == "new"
+
+
+def test_due_time_is_in_the_zone_of_the_schedule(site):
+    site.declare("08:00:10", tz="Atlantic/Reykjavik")
+    site.advance(11)
+    assert str(site.given[0].run.due.tzinfo) == "Atlantic/Reykjavik"
+
+
 # ----------------------------------------------------------------------------------------------------- other timetables
 
 
@@ -422,6 +435,14 @@ def test_extra_run_is_dated_after_the_last_one_and_keeps_the_times(site, every):
     site.advance(1)
     assert (site.group.record.due_ms, plan_of(every).matches(site.group.record)) == (START_MS + 5001, True)
     assert (site.starts(), REQUEST in site.group.values) == ([3], False)
+
+
+def test_request_that_arrives_as_a_run_starts_gets_a_run_of_its_own(site):
+    site.declare()
+    site.advance(9)
+    site.group.hooks["lock"] = lambda: site.group.values.update({REQUEST: 0})
+    site.advance(2)
+    assert len(site.runs) == 2
 
 
 def test_request_that_arrives_during_a_step_is_not_slept_through(site):
