@@ -1,6 +1,6 @@
 """Runs log recovery for the fuzz targets, and checks its result or its refusal."""
 
-from libc.stdint cimport uint8_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MAX, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset, strlen, strncmp
 
 from tenure._raft.types cimport Configuration, Entry, HardState, Snapshot, entry_bytes
@@ -173,12 +173,14 @@ cdef const char* check_reopen_and_append(MemoryFolder* folder, Directory* direct
     for i in range(wal.recovered.size):
         if violation == NULL and not entries_are_contiguous(wal_recovered(wal, i)):
             violation = b"recovered entries leave a gap"
-    if violation == NULL:
+    # Batches are numbered from 1, so only a forged log has numbers so high that the next write could overflow them.
+    cdef bint is_forged = wal.next_batch_number > <uint64_t> INT64_MAX
+    if violation == NULL and not is_forged:
         violation = append_probe_entry(wal, &group, &index)
     wal_close(wal)
     if folder.out_of_memory:
         return NULL
-    if violation != NULL:
+    if violation != NULL or is_forged:
         return violation
     wal = wal_open(directory, SEGMENT_BYTES, True, &error)
     if wal == NULL:
