@@ -52,7 +52,7 @@ class World:
         self.source, self.target = Host(self, "source", is_tenure=False), Host(self, "target", is_tenure=True)
         hosts = {host.url: host for host in (self.source, self.target)}
         time = SimpleNamespace(
-            monotonic=lambda: 1000 + self.now_s, sleep=self.sleep, time_ns=lambda: self.now_ms() * 10**6
+            monotonic=lambda: 1000 + self.now_s, sleep=self.pass_time, time_ns=lambda: self.now_ms() * 10**6
         )
         for module in (comparison, connection, copying, following, holds, mirroring, values):
             monkeypatch.setattr(module, "time", time)
@@ -74,7 +74,7 @@ class World:
         """Act once, when the import next shows `text`."""
         self._reactions.append((text, lambda: action(*arguments, **options)))
 
-    def sleep(self, seconds):
+    def pass_time(self, seconds):
         end_s = round(self.now_s + seconds, 6)
         while self._events and self._events[0][0] <= end_s:
             at_s, action = self._events.pop(0)
@@ -323,7 +323,7 @@ class Connection:
     """Stands in for the import's connection to a server, or to one of its groups."""
 
     def __init__(self, host, database=0, node=None):
-        host.world.sleep(ROUND_TRIP_S)
+        host.world.pass_time(ROUND_TRIP_S)
         if not host.is_up:
             raise Interrupted(f"{host.url}: connection refused")
         self.name, self.closed, self.is_tracking, self.messages = host.url, False, False, collections.deque()
@@ -343,7 +343,7 @@ class Connection:
         return self._group in (None, slot_of(key) * self._host.groups // SLOTS)
 
     def run(self, commands):
-        self._host.world.sleep(ROUND_TRIP_S)
+        self._host.world.pass_time(ROUND_TRIP_S)
         if self._is_cut:
             self.close()
             raise Interrupted(f"{self.name}: the server closed the connection")
@@ -420,7 +420,7 @@ class Link:
     """Stands in for `Replica`. An offset counts commands, and only a few arrive at a time."""
 
     def __init__(self, host):
-        host.world.sleep(ROUND_TRIP_S)
+        host.world.pass_time(ROUND_TRIP_S)
         if not host.is_up:
             raise Interrupted(f"{host.url}: connection refused")
         self._host, self._stream, self._end, self.is_tracking = host, host.stream, math.inf, False
@@ -457,6 +457,6 @@ class Link:
             raise Interrupted(f"{self._host.url}: the server closed the replication link")
         waiting = self._stream[self._position : min(self._position + 2, self._end)]
         if not (arrived := [command for command, arrival_s in waiting if arrival_s <= world.now_s]):
-            world.sleep(timeout_s + ROUND_TRIP_S)
+            world.pass_time(timeout_s + ROUND_TRIP_S)
         self._position += len(arrived)
         return [(command, offset) for offset, command in enumerate(arrived, self._position - len(arrived) + 1)]

@@ -36,10 +36,10 @@ class Import:
 
     def work(self, seconds=0):
         """Let time pass, and then do what is due. Returns the suspects."""
-        self.world.sleep(seconds)
+        self.world.pass_time(seconds)
         self.comparison.note([])
         while self.comparison.has_work:
-            self.world.sleep(0.001)
+            self.world.pass_time(0.001)
             self.comparison.advance()
         return self.suspects()
 
@@ -121,7 +121,7 @@ def test_many_changed_keys_are_compared_in_batches(swept, monkeypatch):
     monkeypatch.setattr(module, "BATCH_KEYS", 2)
     for key in "bcdefgh":
         swept.write(key)
-    swept.world.sleep(2)
+    swept.world.pass_time(2)
     swept.comparison.advance()
     assert (swept.suspects(), swept.finish()) == (["b", "c"], list("bcdefgh"))
 

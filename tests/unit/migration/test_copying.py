@@ -340,7 +340,7 @@ def test_change_of_the_source_is_reported(world, source, either, export, change)
 def test_keys_that_expire_during_the_copy_are_no_difference(world, source, copy):
     source.set("expiring", ttl_s=1)
     source.set("h", hash_of(f=1000))
-    world.when("comparing", world.sleep, 2)
+    world.when("comparing", world.pass_time, 2)
     world.when("comparing", source.do, "DEL", "h")  # with its last field
     assert copy() == Report(copied=3)
 

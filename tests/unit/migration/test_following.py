@@ -302,7 +302,7 @@ def test_key_does_not_expire_in_the_target_while_its_renewal_is_on_the_way(world
 def test_key_that_has_expired_in_the_dump_is_copied_since_it_may_have_been_renewed(world, source, target):
     source.set("session", ttl_s=1)
     world.when("receiving the dump", source.do, "PEXPIREAT", "session", str(world.now_ms() + 100_000))
-    world.when("receiving the dump", world.sleep, 2)
+    world.when("receiving the dump", world.pass_time, 2)
     assert (world.follow(), target.expiry_s("session")) == (Report(copied=2), 100)
 
 

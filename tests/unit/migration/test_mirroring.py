@@ -160,7 +160,7 @@ def test_large_key_is_copied_again_only_after_a_rest_or_at_the_switch(world, sou
 
 def test_import_has_caught_up_once_a_round_is_short_or_no_longer_shrinks(world, source, target):
     seen = []
-    world.when("copying", world.sleep, 1)
+    world.when("copying", world.pass_time, 1)
     world.when("looking for deleted keys", source.set, "b")
     world.at(1.1, source.set, "c")
     world.when("caught up", lambda: seen.append((sorted(target.contents()), world.now_s < 1.2)))

@@ -1,6 +1,5 @@
 """When a process starts, repeats or gives up a schedule's run. The store, the jobs and the time are simulated."""
 
-import asyncio
 import contextlib
 import logging
 import math
@@ -42,7 +41,7 @@ class Group:
         return self.closed
 
     async def step(self, name):
-        await asyncio.sleep(self.delay_s)
+        await self.clock.wait(self.delay_s)
         self.hooks.pop(name, lambda: None)()
 
     async def date_ms_async(self):
@@ -213,7 +212,7 @@ class Site:
 
     async def host(self, name, job):
         if not isinstance(job, Job):
-            return await asyncio.sleep(self.hub_s)
+            return await self.clock.wait(self.hub_s)
         seconds, outcome = self.jobs.pop(0) if self.jobs else (0, DONE)
         if isinstance(outcome, Exception):
             raise outcome
@@ -221,7 +220,7 @@ class Site:
         assert self.renewed == {self.home.holder}
         self.runs.append((self.clock.elapsed_s, job.run.due.timestamp() - START_MS / 1000, job.run.attempt))
         self.given.append(job)
-        await asyncio.sleep(seconds)
+        await self.clock.wait(seconds)
         return outcome
 
     def at(self, seconds, action, *arguments):
